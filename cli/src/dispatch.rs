@@ -61,6 +61,7 @@ fn run_command(cli: Cli) -> Result<(), Exit> {
         Command::Get(args) => run_interruptible(args.run()),
         Command::Delete(args) => run_interruptible(args.run()),
         Command::Ls(args) => run_interruptible(args.run()),
+        Command::Undelete(args) => run_interruptible(args.run()),
         Command::Lookup(args) => run_interruptible(args.run()),
         Command::Changes(args) => run_interruptible(args.run()),
         Command::Status(args) => run_interruptible(args.run()),

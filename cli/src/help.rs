@@ -20,8 +20,8 @@ const COMMAND_GROUPS: [CommandGroups; 5] = [
     CommandGroups {
         parent: "dulse",
         common: &[
-            "server", "status", "s3", "put", "get", "delete", "ls", "lookup", "backup", "cluster",
-            "volume", "minio",
+            "server", "status", "s3", "put", "get", "delete", "undelete", "ls", "lookup", "backup",
+            "cluster", "volume", "minio",
         ],
         recovery: &["restore", "check", "export"],
     },

@@ -13,7 +13,8 @@ use clap::{
 use dulse_cli_commands::{
     BackupCommand, ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs,
     ExportArgs, GetArgs, ImportEcArgs, LookupArgs, LsArgs, MinioArgs, PutArgs, RestoreDataArgs,
-    S3GatewayArgs, StatusArgs, VolumeArgs, benchmark::BenchmarkArgs, refuse_master_flag,
+    S3GatewayArgs, StatusArgs, UndeleteArgs, VolumeArgs, benchmark::BenchmarkArgs,
+    refuse_master_flag,
 };
 use dulse_cli_roles::flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in};
 use dulse_shared::process::Exit;
@@ -75,6 +76,7 @@ pub(crate) enum Command {
     Put(PutArgs),
     Get(GetArgs),
     Delete(DeleteArgs),
+    Undelete(UndeleteArgs),
     Ls(LsArgs),
     Lookup(LookupArgs),
     Changes(ChangesArgs),

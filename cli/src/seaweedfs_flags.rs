@@ -72,7 +72,7 @@ pub(super) fn rewrite(args: impl IntoIterator<Item = OsString>) -> Result<Rewrit
             is_role = is_role.or(match text {
                 "master" | "volume" | "server" => Some(true),
                 // A file to put may be called master.
-                "put" | "get" | "delete" | "ls" | "lookup" | "status" => Some(false),
+                "put" | "get" | "delete" | "undelete" | "ls" | "lookup" | "status" => Some(false),
                 _ => None,
             });
             rewritten.push(arg);

@@ -38,6 +38,7 @@ pub use crate::{
     files::{
         client::{AssignOptions, Client},
         download::Download,
+        link::{Link, LinkOptions},
         needle_info::NeedleInfo,
         source::{Progress, Source},
         timeouts::Timeouts,

@@ -15,6 +15,7 @@ pub mod backoff;
 pub mod capacity;
 pub mod clock;
 pub mod disk;
+pub mod duration;
 pub mod form;
 pub mod history;
 pub mod id;

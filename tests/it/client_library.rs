@@ -120,6 +120,7 @@ async fn assign(State(cluster): State<Cluster>) -> Result<Json<AssignResponse>, 
     let own = script.own_address.clone();
     let url = script.assign_to.pop_front().unwrap_or(own);
     Ok(Json(AssignResponse {
+        upload_url: String::new(),
         fid: format!("7,{:02x}0000abcd", script.next_key).parse().unwrap(),
         public_url: url.clone(),
         url,

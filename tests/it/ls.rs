@@ -6,7 +6,7 @@ use std::{
     process::Output,
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -14,64 +14,16 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
-    harness::{Role, Server, dulse, eventually, run},
-    http::{attempt, get, send},
+    harness::{Role, Server, eventually},
+    http::{attempt, send},
     needles::body,
     s3_client::Caller,
     scrubs::damage,
+    site::{LIMIT, Site},
 };
 
-const LIMIT: Duration = Duration::from_secs(120);
-
-/// A cluster, through its master and one volume server.
-struct Site {
-    master: String,
-    master_url: String,
-    volume_url: String,
-}
-
 impl Site {
-    fn of(master: &Server, volume: &Server) -> Self {
-        let (master_url, volume_url) = (master.master_url(), volume.volume_url());
-        Self { master: master.master_address(), master_url, volume_url }
-    }
-
-    fn try_put(&self, target: &str, content: &[u8]) -> Option<()> {
-        let url = format!("{}/{target}", self.volume_url);
-        let stored = attempt(Method::PUT, &url, &[], content.to_vec()).ok()?;
-        (stored.status < 300).then_some(())
-    }
-
-    /// Stores a needle, under a new fid for each attempt.
-    fn store(&self, collection: &str, query: &str, content: &[u8]) -> String {
-        eventually("an upload", LIMIT, || {
-            let assigned = get(&format!("{}/dir/assign?collection={collection}", self.master_url));
-            let fid = assigned.json()["fid"].as_str()?.to_owned();
-            self.try_put(&format!("{fid}?{query}"), content).map(|()| fid)
-        })
-    }
-
-    /// Stores the chunks of `content`, and returns their manifest and their fids.
-    fn store_chunks(&self, collection: &str, content: &[u8]) -> (Vec<u8>, Vec<String>) {
-        let fids: Vec<_> =
-            content.chunks(100).map(|chunk| self.store(collection, "", chunk)).collect();
-        let chunk = |(fid, chunk): (&String, &[u8])| json!({ "fid": fid, "size": chunk.len() });
-        let chunks: Vec<_> = fids.iter().zip(content.chunks(100)).map(chunk).collect();
-        (json!({ "name": "film.mp4", "chunks": chunks }).to_string().into(), fids)
-    }
-
-    fn delete(&self, target: &str) {
-        let url = format!("{}/{target}", self.volume_url);
-        eventually("a delete", LIMIT, || {
-            attempt(Method::DELETE, &url, &[], Vec::new()).ok().filter(|it| it.status != 503)
-        });
-    }
-
-    fn command(&self, words: &[&str]) -> Output {
-        run(dulse().args(words).args(["--master", &self.master]))
-    }
-
-    fn list(&self, flags: &[&str]) -> BTreeMap<String, Value> {
+    pub(crate) fn list(&self, flags: &[&str]) -> BTreeMap<String, Value> {
         let output = self.command(&[&["ls", "--json"], flags].concat());
         assert!(output.status.success(), "{output:?}");
         let files = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
@@ -181,11 +133,14 @@ fn an_orphan_is_old_unlisted_and_needed_by_no_other_file() {
     assert_refused(&list, "1 record cannot be read");
 }
 
-fn run_history(seed: u64) {
-    let rng = &mut StdRng::seed_from_u64(seed);
-    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
-    let [first, _second, mut mortal] = [(); 3].map(|()| master.volume_server().start());
-    let site = &Site::of(&master, &first);
+struct History {
+    /// The content of each file that the application knows.
+    files: BTreeMap<String, Vec<u8>>,
+    manifests: Vec<(String, Vec<u8>)>,
+    orphans: BTreeSet<String>,
+}
+
+fn store_files(site: &Site, rng: &mut StdRng, seed: u64) -> History {
     let mut files = BTreeMap::new();
     let mut manifests = Vec::new();
     let mut orphans = BTreeSet::new();
@@ -207,6 +162,15 @@ fn run_history(seed: u64) {
             }
         }
     }
+    History { files, manifests, orphans }
+}
+
+fn run_history(seed: u64) {
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
+    let [first, _second, mut mortal] = [(); 3].map(|()| master.volume_server().start());
+    let site = &Site::of(&master, &first);
+    let History { mut files, manifests, orphans } = store_files(site, rng, seed);
     let list = files.keys().map(|fid| fid.clone() + "\n").collect::<String>();
     let time = SystemTime::now();
 

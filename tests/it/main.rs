@@ -113,6 +113,7 @@ mod scrubs;
 mod send_ahead;
 mod settings;
 mod several_disks;
+mod site;
 #[cfg(target_os = "linux")]
 mod slow_master_start;
 mod start_stop;
@@ -123,7 +124,9 @@ mod test_database;
 mod tls;
 #[cfg(target_os = "linux")]
 mod trust;
+mod undelete;
 mod under_load;
 mod unmount;
+mod upload_links;
 mod watching;
 mod worn_disks;

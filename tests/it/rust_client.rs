@@ -142,7 +142,13 @@ fn downloads_report_the_metadata_of_plain_and_chunked_files() {
     let mime = Some("image/x-test".to_owned());
     let options = UploadOptions { name: name.clone(), mime: mime.clone(), ..Default::default() };
     let fid = runtime().block_on(client.upload(&Source::from("hello"), &options)).unwrap().fid;
-    let plain = NeedleInfo { name, mime, size: Some(5), crc: Some(crc32c::crc32c(b"hello")) };
+    let plain = NeedleInfo {
+        name,
+        mime,
+        metadata: Default::default(),
+        size: Some(5),
+        crc: Some(crc32c::crc32c(b"hello")),
+    };
     assert_eq!(info(fid), plain);
 
     let chunks = [json!({"fid": fid, "offset": 0, "size": 5})];

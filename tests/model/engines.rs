@@ -35,6 +35,7 @@ use dulse_volume::{
         log::{Incoming, Job, Outbox, Outcome, Outgoing, Snapshot, Write},
         metrics::EngineMetrics,
         open::Opener,
+        retention::Retention,
         volume::{Shared, Volume},
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
@@ -117,6 +118,7 @@ impl Machine {
             metrics: EngineMetrics::register(&Metrics::default()),
             outbox,
             lease: Lease::default(),
+            retention: Retention::default(),
         };
         let opener = Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four };
         let store = Store::open(dirs, opener).unwrap();

@@ -21,6 +21,7 @@ use dulse_volume::{
         log::Outbox,
         metrics::EngineMetrics,
         open::Opener,
+        retention::Retention,
         volume::{Shared, Volume},
     },
     format::OffsetWidth,
@@ -64,6 +65,7 @@ pub fn opener() -> Opener {
         metrics: EngineMetrics::register(&Metrics::default()),
         outbox: Outbox::new().0,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     Opener { shared: Arc::new(shared), default_width: OffsetWidth::Five }
 }

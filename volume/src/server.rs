@@ -24,8 +24,9 @@ use dulse_shared::{
         port::{BindError, Port},
         tasks::Tasks,
     },
+    protocol::undelete::DEFAULT_KEEP_DELETED,
     traffic::TrafficCounter,
-    wire::{DirReport, Incarnation, Warning},
+    wire::{DirReport, FeatureLevel, Incarnation, Warning},
 };
 use futures_util::future::BoxFuture;
 use tokio::{
@@ -36,6 +37,7 @@ use tokio::{
 use crate::{
     cluster::{
         admin::cluster_routes,
+        erase::erase_routes,
         heartbeat::report_to_all,
         masters::Masters,
         report_context::{Introduction, ReportContext},
@@ -51,9 +53,10 @@ use crate::{
         log::{Job, Outbox},
         metrics::EngineMetrics,
         open::Opener,
+        retention::Retention,
         volume::Shared,
     },
-    http::{HttpSettings, PublicPort, listing_routes, small_read_routes},
+    http::{HttpSettings, PublicPort, listing_routes, small_read_routes, undelete_routes},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
@@ -180,7 +183,8 @@ impl VolumeServer {
         server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
-        let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);
+        let routes = erase_routes(server.store.clone(), coding.clone(), maintenance.clone())
+            .merge(cluster_routes(replicator, maintenance, server.masters.clone(), run));
         let routes = routes.merge(coding::routes(coding)).merge(fid_routes(gateway_port, port));
         cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
@@ -355,6 +359,7 @@ async fn open_store(
         metrics: EngineMetrics::register(metrics),
         outbox,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     let opener =
         Opener { shared: Arc::new(shared), default_width: offset_width(config.large_volumes) };
@@ -363,13 +368,18 @@ async fn open_store(
         let dirs = open_data_dirs_on(&FILE_SYSTEMS, &disk, &configs);
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });
-    Ok((opened.await??, jobs))
+    let store = opened.await??;
+    if store.level().active() >= FeatureLevel::UNDELETE {
+        store.shared().retention.assume(DEFAULT_KEEP_DELETED);
+    }
+    Ok((store, jobs))
 }
 
 /// The fid API of the cluster port, for gateways and for trusted clients.
 fn fid_routes(gateway_port: PublicPort, public_port: &PublicPort) -> axum::Router {
     gateway_routes(gateway_port.clone())
         .merge(listing_routes(gateway_port.clone()))
+        .merge(undelete_routes(gateway_port.clone()))
         .merge(small_read_routes(gateway_port))
         .merge(trusted_routes(public_port.for_trusted_clients()))
 }

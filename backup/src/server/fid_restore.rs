@@ -3,12 +3,7 @@
 //! Every needle is verified and compared with the cluster's before any is written. A manifest is written last, so that its file
 //! is never visible without its chunks.
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    fmt::Display,
-    future::ready,
-    sync::Arc,
-};
+use std::{collections::HashSet, fmt::Display, future::ready, sync::Arc};
 
 use axum::{
     http::{HeaderValue, Method, header},
@@ -16,19 +11,20 @@ use axum::{
 };
 use dulse_s3::HttpTransport;
 use dulse_shared::{
-    id::{Fid, Ttl, VolumeId},
+    id::{Fid, Ttl},
     protocol::needle_restore::RestoreMode,
-    size::ByteSize,
     wire::{Code, Problem},
 };
-use dulse_volume::{http::archive::DAMAGE_ADVICE, io::reader::Found};
+use dulse_volume::{
+    http::{
+        archive::DAMAGE_ADVICE,
+        reupload::{NeedleRequest, upload_of},
+    },
+    io::reader::Found,
+};
 use futures_util::TryStreamExt;
 
-use super::{
-    cluster_access::ClusterAccess,
-    upload::{NeedleRequest, upload_of},
-    volumes::BackupFiles,
-};
+use super::{cluster_access::ClusterAccess, volumes::BackupFiles};
 use crate::directory::Generation;
 
 const UNDER_A_NEW_FID: &str = "download the file from `dulse backup serve`, and store it \
@@ -54,11 +50,8 @@ pub enum NotRestored {
 }
 
 pub struct FidRestore {
-    generation: Arc<Generation>,
     pub files: BackupFiles,
     cluster: ClusterAccess,
-    /// The volumes that are known to be erasure-coded.
-    coded: BTreeSet<VolumeId>,
     /// Whether to overwrite a needle whose content differs from the backup's.
     may_overwrite: bool,
     /// Whether to decide as usual, but write nothing.
@@ -94,14 +87,11 @@ impl FidRestore {
     pub fn new(
         generation: Arc<Generation>,
         volumes: Arc<dyn HttpTransport>,
-        coded: BTreeSet<VolumeId>,
         may_overwrite: bool,
     ) -> Self {
         Self {
-            files: BackupFiles::of(generation.clone()),
-            generation,
+            files: BackupFiles::of(generation),
             cluster: ClusterAccess(volumes),
-            coded,
             may_overwrite,
             is_dry_run: false,
         }
@@ -133,23 +123,10 @@ impl FidRestore {
         // Also rewrite unchanged chunks that have a TTL, which would otherwise expire before their
         // manifest.
         needles.retain(|needle| needle.current != ClusterContent::Same || !needle.ttl.is_none());
-        needles.iter().try_for_each(|needle| self.refuse_coded(needle.fid.volume))?;
         if !self.is_dry_run {
             self.write_all(&needles).await?;
         }
         Ok(Restored::Written { has_replaced })
-    }
-
-    fn refuse_coded(&self, id: VolumeId) -> Result<(), NotRestored> {
-        if !self.coded.contains(&id) {
-            return Ok(());
-        }
-        let bytes = self.generation.manifest.volume(id).map_or(0, |entry| entry.files[0].bytes);
-        Err(NotRestored::Failed(format!(
-            "volume {id} is erasure-coded: run `dulse volume decode {id}`, which needs about {} for \
-             each replica, then repeat this command, and run `dulse volume encode {id}`",
-            ByteSize(bytes)
-        )))
     }
 
     async fn compare(&self, fid: Fid) -> Result<ComparedNeedle, Failure> {
@@ -205,7 +182,7 @@ impl FidRestore {
                 RestoreMode::Replace
             }
         };
-        let response = self.cluster.put(fid, upload, mode).await;
+        let response = self.cluster.send(Method::PUT, fid, upload.restoring(mode)).await;
         if has_content_of(&response.map_err(|refusal| Failure::of_cluster(fid, &refusal))?, &needle)
         {
             return Ok(());

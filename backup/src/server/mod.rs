@@ -8,7 +8,6 @@ mod credential;
 mod fid_restore;
 mod objects;
 mod port;
-mod upload;
 mod volumes;
 
 pub use credential::{is_key_of_served_backup, new_key};

@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 use super::{backup::RestoreVolumeArgs, runtime::to_exit};
-use crate::calls;
+use crate::{calls, erase::erase};
 
 /// Administer volumes, or run a volume server.
 #[derive(Debug, Args)]
@@ -58,9 +58,12 @@ pub enum VolumeCommand {
         admin: AdminArgs,
     },
     /// Compact volumes to reclaim the space of deleted and overwritten needles.
+    ///
+    /// Recently deleted files move to the trash, where `dulse undelete` finds them.
     #[command(before_help = "Examples:\n  \
         dulse volume vacuum\n  \
-        dulse volume vacuum --volume 3 --garbage-threshold 0")]
+        dulse volume vacuum --volume 3 --garbage-threshold 0\n  \
+        dulse volume vacuum --erase")]
     Vacuum {
         /// Volume to vacuum [default: all].
         #[arg(long, value_name = "ID")]
@@ -68,6 +71,13 @@ pub enum VolumeCommand {
         /// Skip volumes at or below this garbage ratio [default: each server's own threshold].
         #[arg(long, value_name = "RATIO", value_parser = parse_ratio)]
         garbage_threshold: Option<f64>,
+        /// Erase deleted files for good: vacuum all garbage, and empty the trash. Exit code 1 if any may
+        /// remain. Backups keep theirs.
+        #[arg(long, conflicts_with = "garbage_threshold")]
+        erase: bool,
+        /// Also erase the deleted volumes and torn tails in the trash.
+        #[arg(long, requires = "erase")]
+        yes: bool,
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
@@ -182,7 +192,10 @@ impl VolumeCommand {
             Self::Scrub { volume, output, admin } => {
                 calls::scrub(&admin.connect()?, volume, output.json).await
             }
-            Self::Vacuum { volume, garbage_threshold, output, admin } => {
+            Self::Vacuum { erase: true, volume, yes, output, admin, .. } => {
+                return erase(&admin.connect()?, volume, yes, output.json).await;
+            }
+            Self::Vacuum { volume, garbage_threshold, output, admin, .. } => {
                 calls::vacuum(&admin.connect()?, volume, garbage_threshold, output.json).await
             }
             Self::Repair { volume, discard: Some(replica), may_lose, admin, .. } => {

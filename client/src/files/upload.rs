@@ -3,7 +3,7 @@
 //! A new fid for each attempt makes retries safe: a failed attempt may have been stored, but its
 //! fid is never returned as the result. The server's checksum is compared with that of the source.
 
-use std::{error::Error, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, error::Error, fmt, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -27,6 +27,7 @@ use serde::Serialize;
 use super::{
     client::{AssignOptions, Client},
     download::checksum,
+    needle_info::METADATA_PREFIX,
     parts::{PartReader, split},
     source::{AttemptState, Progress, Source},
 };
@@ -51,6 +52,8 @@ pub struct UploadOptions {
     pub name: Option<String>,
     /// The content type to store with the file.
     pub mime: Option<String>,
+    /// Custom metadata. Names are those of HTTP headers, and their case is not kept.
+    pub metadata: BTreeMap<String, String>,
     /// The progress callback.
     pub progress: Option<Progress>,
 }
@@ -61,7 +64,7 @@ impl UploadOptions {
         Self { assign: assign.clone(), ..Self::default() }
     }
 
-    /// Adds the headers that give the file's name and type.
+    /// Adds the headers that give the file's name, type and metadata.
     pub(super) fn describe(&self, mut request: Builder) -> Builder {
         if let Some(mime) = &self.mime {
             request = request.header(header::CONTENT_TYPE, mime.as_bytes());
@@ -69,6 +72,9 @@ impl UploadOptions {
         if let Some(name) = &self.name {
             request = request
                 .header(header::CONTENT_DISPOSITION, disposition("attachment", name.as_bytes()));
+        }
+        for (name, value) in &self.metadata {
+            request = request.header(format!("{METADATA_PREFIX}{name}"), value.as_bytes());
         }
         request
     }
@@ -80,6 +86,7 @@ impl fmt::Debug for UploadOptions {
             .field("assign", &self.assign)
             .field("name", &self.name)
             .field("mime", &self.mime)
+            .field("metadata", &self.metadata)
             .finish_non_exhaustive()
     }
 }

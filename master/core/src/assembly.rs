@@ -70,6 +70,7 @@ pub fn serving(
         cluster.masters.own_tls.get_or_init(|| tls.clone());
     }
     cluster.access.configure(config.trusted_clients, config.listening.admits_all_local_users());
+    cluster.access.keep_deleted.get_or_init(|| options.keep_deleted);
     let default_replication = DefaultReplication {
         placement: config.default_replication,
         is_implicit: options.is_replication_implicit,

@@ -7,6 +7,7 @@ use dulse_shared::{
     net::{
         address::ServerAddress, admin_key::AdminKey, listening::Listening, trust::TrustedClients,
     },
+    protocol::undelete::DEFAULT_KEEP_DELETED,
     wire::ErasurePolicy,
 };
 
@@ -62,6 +63,8 @@ pub struct MasterOptions {
     pub is_scrub_interval_implicit: bool,
     /// Whether the fid API is disabled, so that only S3 is served.
     pub s3_only: bool,
+    /// How long deleted and overwritten files can be undeleted.
+    pub keep_deleted: Duration,
     /// The policy that chooses the erasure code for full volumes. `None` means `auto` in a new
     /// cluster, and `off` in an upgraded one.
     pub erasure_coding: Option<ErasurePolicy>,
@@ -96,6 +99,7 @@ impl Default for MasterOptions {
             scrub_interval: Duration::from_secs(3_600),
             is_scrub_interval_implicit: false,
             s3_only: false,
+            keep_deleted: DEFAULT_KEEP_DELETED,
             erasure_coding: None,
             erasure_after: Duration::from_secs(3_600),
             shard_repair_delay: Duration::from_secs(15 * 60),

@@ -15,7 +15,7 @@ const MAX_DIGITS: usize = 24;
 
 /// A file id: a needle's volume and key, and the cookie that proves that the caller did not guess
 /// them.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Fid {
     pub volume: VolumeId,
     /// The needle's key within the volume.

@@ -39,5 +39,6 @@ pub mod tasks;
 pub mod telemetry;
 pub mod token;
 pub mod trust;
+pub mod upload_link;
 pub mod wildcard;
 mod write_limit;

@@ -8,8 +8,9 @@ use std::time::Duration;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use ring::hmac;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::upload_link::{MAX_VALIDITY, UploadLink};
 use crate::{
     id::Fid,
     wire::{Code, Problem},
@@ -19,6 +20,8 @@ use crate::{
 /// is assigned.
 const WRITE_VALIDITY: Duration = Duration::from_secs(10);
 const READ_VALIDITY: Duration = Duration::from_secs(60);
+/// How far the clock of a link's signer may be ahead.
+const CLOCK_SKEW: Duration = Duration::from_secs(60);
 const HEAD: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
 /// The keys with which masters sign tokens and volume servers verify them. Without a key, no token is required.
@@ -51,12 +54,19 @@ pub struct Claim {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Claims {
+struct Claims<C = Claim> {
     #[serde(flatten)]
-    claim: Claim,
+    claim: C,
     exp: u64,
     #[serde(default)]
     nbf: u64,
+}
+
+/// Tells a link from other tokens, also if its other claims are invalid.
+#[derive(Deserialize)]
+struct LinkMarker {
+    #[serde(rename = "upload")]
+    _fid: serde::de::IgnoredAny,
 }
 
 impl From<Fid> for Claim {
@@ -83,9 +93,22 @@ impl TokenKey {
 
     /// Issues a token that expires after this key's validity period.
     pub fn sign(&self, claim: impl Into<Claim>, now_secs: u64) -> String {
-        let claims =
-            Claims { claim: claim.into(), exp: now_secs + self.validity.as_secs(), nbf: 0 };
-        // The claims have only numbers, a flag and a fid, so they always serialize.
+        self.sign_until(claim.into(), now_secs + self.validity.as_secs())
+    }
+
+    /// Issues the token of a link. Without a `validity`, it lasts as long as any other.
+    pub fn sign_link(
+        &self,
+        link: &UploadLink,
+        now_secs: u64,
+        validity: Option<Duration>,
+    ) -> String {
+        self.sign_until(link, now_secs + validity.unwrap_or(self.validity).as_secs())
+    }
+
+    fn sign_until(&self, claim: impl Serialize, exp: u64) -> String {
+        let claims = Claims { claim, exp, nbf: 0 };
+        // The claims have only numbers, flags and texts, so they always serialize.
         let claims = serde_json::to_vec(&claims).unwrap_or_default();
         let signed = format!("{}.{}", BASE64.encode(HEAD), BASE64.encode(claims));
         format!("{signed}.{}", BASE64.encode(hmac::sign(&self.key, signed.as_bytes())))
@@ -109,8 +132,8 @@ impl TokenKey {
         now_secs: u64,
     ) -> Result<(), Problem> {
         let wanted = wanted.into();
-        let shown = jwt.filter(|jwt| !jwt.is_empty()).or_else(|| in_headers(headers));
-        let cause = match shown.map(|token| self.verified_claims(token)) {
+        let shown = shown_token(jwt, headers);
+        let cause = match shown.map(|token| self.verified_claims::<Claims>(token)) {
             None => "is missing",
             Some(None) => "has an invalid signature or format",
             Some(Some(claims)) if !claims.cover(wanted) => "does not cover this request",
@@ -128,7 +151,28 @@ impl TokenKey {
         Err(Problem::new(Code::Unauthorized, text))
     }
 
-    fn verified_claims(&self, token: &str) -> Option<Claims> {
+    /// The link that a request shows as its token. `None` if it shows another token, or none. Fails if
+    /// the link is not valid now.
+    pub fn link(
+        &self,
+        jwt: Option<&str>,
+        headers: &HeaderMap,
+        now_secs: u64,
+    ) -> Result<Option<UploadLink>, Problem> {
+        let is_link = |token: &&str| self.verified_claims::<LinkMarker>(token).is_some();
+        let Some(token) = shown_token(jwt, headers).filter(is_link) else { return Ok(None) };
+        let latest_secs = now_secs + (MAX_VALIDITY + CLOCK_SKEW).as_secs();
+        let cause = match self.verified_claims::<Claims<UploadLink>>(token) {
+            None => "has invalid claims",
+            Some(claims) if now_secs < claims.nbf => "is not valid yet",
+            Some(claims) if now_secs >= claims.exp => "has expired",
+            Some(claims) if claims.exp > latest_secs => "lasts longer than an hour",
+            Some(claims) => return Ok(Some(claims.claim)),
+        };
+        Err(Problem::new(Code::Unauthorized, format!("the upload link {cause}: ask for another")))
+    }
+
+    fn verified_claims<C: DeserializeOwned>(&self, token: &str) -> Option<C> {
         let (signed, signature) = token.rsplit_once('.')?;
         hmac::verify(&self.key, signed.as_bytes(), &BASE64.decode(signature).ok()?).ok()?;
         let claims = BASE64.decode(signed.split_once('.')?.1).ok()?;
@@ -153,6 +197,10 @@ pub fn bearer(token: &str) -> Option<(HeaderName, HeaderValue)> {
 pub fn bearer_in(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+fn shown_token<'a>(jwt: Option<&'a str>, headers: &'a HeaderMap) -> Option<&'a str> {
+    jwt.filter(|jwt| !jwt.is_empty()).or_else(|| in_headers(headers))
 }
 
 fn in_headers(headers: &HeaderMap) -> Option<&str> {

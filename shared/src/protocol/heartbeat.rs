@@ -172,6 +172,8 @@ pub struct Orders {
     /// The leader's `--trusted-clients`. Releases up to 0.4.0 send `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trusted_clients: Option<TrustedClients>,
+    /// This master's `--keep-deleted`. It applies from [`FeatureLevel::UNDELETE`] on.
+    pub keep_deleted_secs: u64,
 }
 
 /// Why a master does not accept a volume server. Each variant holds a message with the remedy.

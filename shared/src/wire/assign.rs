@@ -19,6 +19,9 @@ pub struct AssignResponse {
     /// The write token, if volume servers require one. It is also returned in the `Authorization` header.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub auth: String,
+    /// The URL of an upload link, if one was asked for.
+    #[serde(rename = "uploadUrl", default, skip_serializing_if = "String::is_empty")]
+    pub upload_url: String,
 }
 
 impl AssignResponse {

@@ -162,8 +162,8 @@ impl CodingStage {
     }
 }
 
-/// The erasure coding state of a volume. A volume with such a state refuses all uploads, so every
-/// shard generation holds every needle that is still live.
+/// The erasure coding state of a volume. A volume with such a state refuses all uploads. Only in the
+/// stage `Coded` may its log take restored needles, which the next shard generation then holds.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Coding {
     pub stage: CodingStage,

@@ -19,7 +19,7 @@ use super::{Code, Problem};
 /// | 6 | 8950cd8d | Generations of backups, MinIO's dialect, websites |
 /// | 7 | 0.3.0 | Staged moves, placements as the least separation, stored page checksums |
 /// | 8 | 0.4.0 | Compression, counts of bad sectors, editable disk types and placements |
-/// | 9 | 0.5.0 | Trusted clients, revoked secret keys, the origin of declared policies |
+/// | 9 | 0.5.0 | Trusted clients, revoked secret keys, the origin of declared policies, undelete, upload links |
 ///
 /// This build runs a cluster from [`Self::LOWEST`] on. It reads the data of every level, and raises a
 /// lower one by itself. The names of lower levels serve only those readers.
@@ -49,6 +49,10 @@ impl FeatureLevel {
     pub const DECLARATION_RECORDS: Self = Self(9);
     /// The level from which a master stores a large upload in chunks.
     pub const CHUNKED_SUBMIT: Self = Self(9);
+    /// The level from which vacuums save deleted files, and a coded volume takes restored ones.
+    pub const UNDELETE: Self = Self(9);
+    /// The level from which all volume servers know upload links.
+    pub const UPLOAD_LINKS: Self = Self(9);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
     pub const LOWEST: Self = Self(8);
     /// The highest level that this build supports.

@@ -305,4 +305,7 @@ finding_codes! {
     LocalUsersTrusted = "LOCAL_USERS_TRUSTED", Notice,
         "On Linux, allow the server `AF_NETLINK`. Otherwise use `--cluster-secret-file` and \
          `--trusted-clients none` on a shared machine";
+    // Undelete
+    UndeleteGap = "UNDELETE_GAP", Notice,
+        "Keep more disk space free, unless `dulse volume vacuum --erase` was the cause";
 }

@@ -166,6 +166,7 @@ impl Reporter {
         }
         if self.dropped.is_cancelled() {
             self.context.store.shared().clock_trust.forget(&self.master.to_string());
+            self.context.store.shared().retention.forget(&self.master.to_string());
         } else if self.deltas.has_base() {
             self.context.tokens.draw_now().await;
             self.context.upkeep.run(&self.context.store, false).await;
@@ -259,6 +260,10 @@ impl Reporter {
             self.deltas.reset();
         }
         self.join(&response)?;
+        if orders.feature_level >= FeatureLevel::UNDELETE {
+            let period = Duration::from_secs(orders.keep_deleted_secs);
+            self.context.store.shared().retention.heard(self.master.to_string(), period);
+        }
         self.marks.add(std::mem::take(&mut orders.marks));
         // Store the feature level before volumes are admitted, because they may hold S3 needles
         // that it protects.

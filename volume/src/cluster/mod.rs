@@ -16,6 +16,7 @@ pub mod admin;
 mod corruption;
 mod deltas;
 mod disk_work;
+pub(crate) mod erase;
 pub mod heartbeat;
 mod heartbeat_error;
 mod heartbeat_request;

@@ -1,7 +1,10 @@
 //! Early warnings about a server's clock and disks. Heartbeats carry them, and the masters show
 //! them.
 
+use std::collections::BTreeSet;
+
 use dulse_shared::{
+    id::VolumeId,
     plural::counted,
     wire::{FindingCode, Warning},
 };
@@ -52,6 +55,7 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     // These come last, because masters show only the first few warnings.
     warnings.extend(waiting_expiry(store));
     warnings.extend(worn_disks(store));
+    warnings.extend(undelete_gaps(store));
     warnings
 }
 
@@ -66,6 +70,17 @@ fn waiting_expiry(store: &Store) -> Option<Warning> {
             counted(minutes, "minute")
         ))
     })
+}
+
+fn undelete_gaps(store: &Store) -> Option<Warning> {
+    let dirs = store.data_dirs().iter();
+    let volumes: BTreeSet<VolumeId> = dirs.flat_map(|dir| dir.space().trash().gaps()).collect();
+    let first = volumes.first()?;
+    Some(FindingCode::UndeleteGap.warning(format!(
+        "some deleted files of {}, such as volume {first}, were not kept for --keep-deleted, and \
+         cannot be undeleted",
+        counted(volumes.len(), "volume")
+    )))
 }
 
 fn worn_disks(store: &Store) -> impl Iterator<Item = Warning> {

@@ -8,6 +8,7 @@ use dulse_shared::{
     pacer::Pacer,
     wire::{
         Code, Coding, CodingOrder, CodingPoll, CodingReport, CodingTask, GenerationId, Problem,
+        ShardId,
     },
 };
 use tokio::task::spawn_blocking;
@@ -46,6 +47,10 @@ pub(crate) struct CodingService {
 }
 
 impl CodingService {
+    pub(crate) fn held_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.shards.reports().into_iter().map(|report| report.id)
+    }
+
     /// Opens the shards of the store's directories, and connects its stubs to their holders.
     pub(crate) async fn start(replicator: &Replicator, tasks: &Tasks) -> io::Result<Self> {
         let store = replicator.store.clone();

@@ -67,5 +67,6 @@ pub(crate) use space::{Claim, DirSpace, NoSpace, SpaceShortage, SpoolClaim};
 pub(crate) use stub::Stub;
 #[cfg(test)]
 pub(crate) use test_dir::test_dir;
+pub(crate) use trash::SavedFile;
 pub use trash::{Trash, TrashedVolume};
 pub(crate) use zero_filled::ZeroFilled;

@@ -121,6 +121,15 @@ impl DirSpace {
         self.available_bytes().saturating_sub(self.rewrite_must_leave())
     }
 
+    /// The unclaimed free space above the reserve, which can be written without a purge of the trash.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        let counts = self.counts();
+        counts
+            .free_bytes()
+            .saturating_sub(counts.claimed_bytes)
+            .saturating_sub(self.reserve_bytes())
+    }
+
     /// Purges trash until `bytes` fit above the floor, which is the free space that even a vacuum
     /// should leave.
     pub(crate) fn clear_for(&self, bytes: u64) {
@@ -182,13 +191,20 @@ impl DirSpace {
     }
 
     /// Purges what has expired at `now_ns`, and torn tails if nothing else restores the reserve.
-    pub(crate) fn purge_expired(&self, now_ns: u64) {
+    pub(crate) fn purge_expired(&self, now_ns: u64, keep_deleted: Duration) {
         let _purging = self.file_system.purging.lock();
         self.trash.recount();
-        self.trash.purge_expired(now_ns, &mut || {
+        self.trash.purge_expired(now_ns, keep_deleted, &mut || {
             self.refresh();
             !self.admits(Work::Placement, 0)
         });
+        self.refresh();
+    }
+
+    /// Purges the entries of the trash that have these paths.
+    pub(crate) fn purge_listed(&self, paths: &[String]) {
+        let _purging = self.file_system.purging.lock();
+        self.trash.purge_listed(paths);
         self.refresh();
     }
 

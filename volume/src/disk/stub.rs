@@ -41,7 +41,7 @@ const ROWS_PIECE_BYTES: u64 = 16_384 * ROW_BYTES as u64;
 const BASE_PIECE_BYTES: u64 = 2 << 20;
 
 /// The local `.dat` file of an erasure-coded volume. It reads like an ordinary volume file: needles
-/// come from the shards, and later tombstones from the local log.
+/// come from the shards, and later tombstones and restored needles from the local log.
 #[derive(Debug)]
 pub struct Stub {
     file: Arc<dyn VolumeFile>,
@@ -174,6 +174,11 @@ impl Stub {
     /// part map to the start of the log.
     pub(crate) fn stored_offset(&self, offset: u64) -> u64 {
         self.log_start().saturating_add(offset.saturating_sub(self.descriptor.records_end))
+    }
+
+    /// The inverse of [`Self::stored_offset`]. Offsets before the log map to its start.
+    pub(crate) fn volume_offset(&self, stored_offset: u64) -> u64 {
+        self.descriptor.records_end + stored_offset.saturating_sub(self.log_start())
     }
 
     /// The bytes that precede the rows in the local file, as they were written.

@@ -1,5 +1,5 @@
-//! The trash of a data directory, which keeps truncated tails, deleted volumes and shards for a
-//! while, so that a mistake can be examined and undone.
+//! The trash of a data directory, which keeps truncated tails, deleted volumes, shards and deleted files
+//! for a while, so that a mistake can be examined and undone.
 //!
 //! An entry's name holds its origin and its time of arrival, as in `7.1795305600000000000.torn`,
 //! because a rename keeps the modification time. Only files with such names are ever removed, and
@@ -8,6 +8,7 @@
 mod deleted_volume;
 mod ledger;
 mod purge;
+mod saved;
 
 use std::{
     io::{self, IoSlice, Read},
@@ -20,6 +21,7 @@ use dulse_shared::id::VolumeId;
 pub(super) use self::deleted_volume::COMPANIONS;
 pub use self::deleted_volume::TrashedVolume;
 pub(super) use self::ledger::{TrashLedger, purge_oldest};
+pub(crate) use self::saved::SavedFile;
 use super::{
     VolumeName,
     file::{Disk, OpenMode, VolumeFile, write_all_at},
@@ -32,6 +34,10 @@ const COPY_BYTES: usize = 1 << 20;
 const TORN: &str = "torn";
 /// The suffix of a discarded shard, which is kept as long as a deleted volume.
 const SHARD: &str = "shard";
+/// The suffix of a file with the deleted versions that a vacuum has dropped.
+const SAVED: &str = "saved";
+/// The suffix of an empty file which records that deleted versions were dropped, and not kept.
+const GAP: &str = "gap";
 
 /// A directory's trash, which is created on first use.
 #[derive(Clone, Debug)]
@@ -71,8 +77,7 @@ impl Trash {
     pub(crate) fn tails_of(&self, id: VolumeId) -> io::Result<Vec<PathBuf>> {
         let is_tail = |name: &String| {
             let kept = TrashFileName::parse(name).filter(|kept| kept.kind == TORN);
-            let volume = kept.and_then(|kept| VolumeName::parse_dat(&format!("{}.dat", kept.what)));
-            volume.is_some_and(|volume| volume.id == id)
+            kept.is_some_and(|kept| kept.volume() == Some(id))
         };
         Ok(self.names()?.into_iter().filter(is_tail).map(|name| self.path.join(name)).collect())
     }
@@ -148,10 +153,19 @@ impl<'a> TrashFileName<'a> {
     fn parse(name: &'a str) -> Option<Self> {
         let (rest, kind) = name.rsplit_once('.')?;
         let (what, since_ns) = rest.rsplit_once('.')?;
-        let is_known = kind == TORN || deleted_volume::is_volume_file_suffix(kind);
+        let is_known =
+            [TORN, SAVED, GAP].contains(&kind) || deleted_volume::is_volume_file_suffix(kind);
         let is_time = since_ns.bytes().all(|byte| byte.is_ascii_digit());
         let since_ns = since_ns.parse().ok()?;
         (is_known && is_time && !what.is_empty()).then_some(Self { since_ns, what, kind })
+    }
+
+    /// The volume whose records the file has. `None` for a damaged index, which has none.
+    fn volume(&self) -> Option<VolumeId> {
+        if self.kind == SHARD {
+            return self.what.split('.').next()?.parse().ok();
+        }
+        VolumeName::parse_dat(&format!("{}.dat", self.what)).map(|name| name.id)
     }
 }
 

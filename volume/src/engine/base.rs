@@ -1,14 +1,17 @@
 //! Reads a volume's live needles as the *base*, which is the input of erasure coding, and relates a
 //! replica to its volume's coding state.
 //!
-//! A volume with a coding state refuses uploads. A base that is read from any of its committed
-//! states therefore holds every needle that is live in any later one, in the same version.
+//! A volume with a coding state refuses uploads, and takes restored needles only in the stage `Coded`. A base
+//! that is read from any committed state of an encoding therefore holds every needle that is live until
+//! that stage, in the same version. Needles that are restored later stay in the stubs' logs.
 
 use std::{collections::VecDeque, io, ops::Range, sync::Arc, time::Duration};
 
 use dulse_shared::{
     id::Ts,
-    wire::{Condition, Conversion, GenerationId, ReplicaReport, VolumeState},
+    wire::{
+        CodingStage, Condition, Conversion, GenerationId, ReplicaReport, VolumeConfig, VolumeState,
+    },
 };
 
 use super::{
@@ -65,6 +68,11 @@ pub(crate) fn stub_file(volume: &Volume) -> Option<Arc<dyn VolumeFile>> {
 /// `volume`.
 pub(crate) fn conversion_of(volume: &Volume) -> Conversion {
     Conversion::of(volume.config().coding.as_deref(), base_of(volume))
+}
+
+/// Whether the volume is being encoded, switched or decoded, and so takes no restored needle.
+pub(crate) fn is_converting(config: &VolumeConfig) -> bool {
+    config.coding.as_ref().is_some_and(|coding| coding.stage != CodingStage::Coded)
 }
 
 /// Whether the replica's needles still exist: it is a full replica, or a stub whose shards are not

@@ -32,6 +32,7 @@ use super::{
     move_order::MoveOrder,
     obstacle::WriteBlocker,
     records::Scanner,
+    retention::Retention,
     scrub::ScrubBook,
     tracked::Tracked,
     verified::VerificationLocks,
@@ -66,6 +67,7 @@ pub struct Shared {
     pub outbox: Outbox,
     /// The lease for reads of replicated volumes.
     pub lease: Lease,
+    pub retention: Retention,
 }
 
 /// What the conditions of all volumes in a directory depend on, as of one moment.
@@ -96,7 +98,7 @@ pub struct Volume {
     /// The superblock as it was when the volume was opened. Its compaction revision is not updated.
     pub(super) superblock: Superblock,
     pub(super) width: OffsetWidth,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     /// This server and its current run, as a volume's configuration names a member.
     pub(super) me: Member,
     pub(super) served: Tracked<ServingState>,

@@ -82,7 +82,7 @@ pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
             Condition::Starting => Code::NotReady,
             _ => Code::VolumeReadOnly,
         },
-        WriteError::Invalid(_) => Code::BadRequest,
+        WriteError::Invalid(_) | WriteError::NoOffsets(_) => Code::BadRequest,
         WriteError::Unreadable(_) => Code::Corrupt,
         WriteError::Mangled(_) => Code::Internal,
         WriteError::NotStored(_) => Code::VolumeUnavailable,

@@ -1,6 +1,6 @@
 //! Streams the listing of a volume on the cluster port, at the rate of a scrub.
 
-use std::{collections::BTreeMap, convert::Infallible, io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use axum::{
     Router,
@@ -12,15 +12,17 @@ use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, NeedleKey, VolumeId},
     pacer::Pacer,
-    protocol::listing::{ListedNeedle, ListingLine, ROUTE},
+    protocol::{
+        listing::{ListedNeedle, ListingLine, ROUTE},
+        undelete::Version,
+    },
     wire::{Code, Problem},
 };
-use futures_util::stream;
 use serde::Deserialize;
-use tokio::sync::mpsc;
 
 use super::{
     error::volume_not_here,
+    json_lines::JsonLines,
     manifest::{self, MAX_STORED_BYTES, Manifest},
     s3_guard::has_s3_pair,
     state::PublicPort,
@@ -33,11 +35,6 @@ use crate::{
     format::{BlockChecksums, GzipTable},
     replica::Reads,
 };
-
-/// The lines are sent once they have this size, or their records have cost this many reads. So a
-/// volume with nothing to list still shows its client that the server is at work.
-const PIECE_BYTES: usize = 64 << 10;
-const PIECE_READS: u32 = 16;
 
 #[derive(Deserialize)]
 struct ListingQuery {
@@ -58,22 +55,14 @@ async fn list(
         let message = format!("this replica of volume {id} is not confirmed to be up to date");
         return Err(Problem::new(Code::VolumeUnavailable, message));
     }
-    let (sender, mut receiver) = mpsc::channel(1);
     let pacer = Pacer::new(port.settings.maintenance.scrub_rate());
-    let lister = Lister { port, volume, pacer, sender, lines: Vec::new(), reads: 0 };
-    // The thread ends once the response is dropped.
-    tokio::task::spawn_blocking(move || lister.run());
-    Ok(Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context))))
+    Ok(JsonLines::body(port.settings.tasks.clone(), |lines| Lister { volume, pacer, lines }.run()))
 }
 
 struct Lister {
-    port: PublicPort,
     volume: Arc<Volume>,
     pacer: Pacer,
-    sender: mpsc::Sender<Result<Bytes, Infallible>>,
-    lines: Vec<u8>,
-    /// The number of reads since lines were last sent.
-    reads: u32,
+    lines: JsonLines,
 }
 
 impl Lister {
@@ -82,83 +71,79 @@ impl Lister {
             Ok(()) => ListingLine::End,
             Err(error) => ListingLine::Failed(error.to_string()),
         };
-        // The client may be gone.
-        drop(self.push(&last).and_then(|()| self.send()));
+        self.lines.finish(&last);
     }
 
-    fn push(&mut self, line: &ListingLine) -> io::Result<()> {
-        serde_json::to_writer(&mut self.lines, line)?;
-        self.lines.push(b'\n');
-        Ok(())
-    }
-
-    /// Sends the lines, or if there are none, a space that JSON ignores.
-    fn send(&mut self) -> io::Result<()> {
-        self.reads = 0;
-        let lines = std::mem::take(&mut self.lines);
-        let piece = if lines.is_empty() { Bytes::from_static(b" ") } else { lines.into() };
-        self.sender.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    /// `None` for an expired needle, and for one of an S3 object.
-    fn listed(&self, key: NeedleKey, needle: Described) -> io::Result<Option<ListedNeedle>> {
-        let Described { cookie, ts, data_len, mut meta, manifest: data, is_late } = needle;
+    /// Whether the needle has expired, or belongs to an S3 object.
+    fn is_left_out(&self, needle: &Described) -> bool {
         let now_secs = self.volume.clock().wall_secs();
-        if meta.expires_at_secs(ts).is_some_and(|at| at <= now_secs)
-            || (self.volume.collection().is_s3() && has_s3_pair(&meta.pairs))
-        {
-            return Ok(None);
-        }
-        let mut chunks = Vec::new();
-        let mut manifest = None;
-        if meta.is_chunk_manifest {
-            chunks = manifest::fids_in(&meta, &data).map_err(|it| io::Error::other(it.message))?;
-            // An invalid manifest is listed as the needle that it is.
-            manifest = Manifest::parse(&meta, &data).ok();
-        }
-        BlockChecksums::remove_from(&mut meta.pairs);
-        let table = GzipTable::remove_from(&mut meta, data_len).map_err(io::Error::other)?;
-        let mut size = table.map_or(data_len, |table| table.plain_len());
-        if let Some(manifest) = manifest {
-            (size, meta) = (manifest.len(), manifest.describe(&meta));
-        }
-        let text =
-            |bytes: Option<Bytes>| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
-        let metadata: BTreeMap<_, _> = serde_json::from_slice(&meta.pairs).unwrap_or_default();
-        Ok(Some(ListedNeedle {
-            fid: Fid { volume: self.volume.id(), key, cookie },
-            size,
-            stamp: ts,
-            name: text(meta.name),
-            mime: text(meta.mime),
-            metadata,
-            chunks,
-            is_late,
-        }))
+        needle.meta.expires_at_secs(needle.ts).is_some_and(|at| at <= now_secs)
+            || (self.volume.collection().is_s3() && has_s3_pair(&needle.meta.pairs))
     }
 }
 
 impl NeedleVisitor for Lister {
     const MAX_MANIFEST_BYTES: u64 = MAX_STORED_BYTES as u64;
 
-    fn pace(&mut self, bytes: u64) {
-        self.reads += 1;
+    fn pace(&mut self, bytes: u64) -> io::Result<()> {
         std::thread::sleep(self.pacer.wait(bytes, self.volume.clock().boot()));
+        self.lines.step()
     }
 
-    fn visit(&mut self, key: NeedleKey, needle: io::Result<Described>) -> io::Result<()> {
-        if self.port.settings.tasks.is_stopping() {
-            return Err(io::Error::other("the server is stopping"));
+    fn visit(
+        &mut self,
+        key: NeedleKey,
+        needle: io::Result<Described>,
+        is_late: bool,
+    ) -> io::Result<()> {
+        if needle.as_ref().is_ok_and(|needle| self.is_left_out(needle)) {
+            return Ok(());
         }
-        match needle.and_then(|needle| self.listed(key, needle)) {
-            Ok(Some(needle)) => self.push(&ListingLine::Needle(needle))?,
-            Ok(None) => {}
-            Err(error) => self.push(&ListingLine::Unreadable(format!("needle {key}: {error}")))?,
-        }
-        if self.lines.len() >= PIECE_BYTES || self.reads >= PIECE_READS {
-            self.send()
-        } else {
-            Ok(())
-        }
+        self.lines.push(&match needle.and_then(|needle| version_of(self.volume.id(), needle)) {
+            Ok(version) => ListingLine::Needle(ListedNeedle { is_late, ..version.needle }),
+            Err(error) => ListingLine::Unreadable(format!("needle {key}: {error}")),
+        })
     }
+}
+
+/// A record as its uploader knows it: not compressed, and with the size of its chunks.
+pub(super) fn version_of(volume: VolumeId, needle: Described) -> io::Result<Version> {
+    let Described {
+        key,
+        cookie,
+        ts,
+        size: body_bytes,
+        data_len,
+        checksum,
+        mut meta,
+        manifest: data,
+    } = needle;
+    let mut chunks = Vec::new();
+    let mut manifest = None;
+    if meta.is_chunk_manifest {
+        chunks = manifest::fids_in(&meta, &data).map_err(|it| io::Error::other(it.message))?;
+        // An invalid manifest is listed as the needle that it is.
+        manifest = Manifest::parse(&meta, &data).ok();
+    }
+    BlockChecksums::remove_from(&mut meta.pairs);
+    let table = GzipTable::remove_from(&mut meta, data_len).map_err(io::Error::other)?;
+    let (mut size, checksum) =
+        table.map_or((data_len, checksum), |table| (table.plain_len(), table.plain_checksum()));
+    if let Some(manifest) = manifest {
+        (size, meta) = (manifest.len(), manifest.describe(&meta));
+    }
+    let text =
+        |bytes: Option<Bytes>| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
+    let metadata: BTreeMap<_, _> = serde_json::from_slice(&meta.pairs).unwrap_or_default();
+    let needle = ListedNeedle {
+        fid: Fid { volume, key, cookie },
+        size,
+        stamp: ts,
+        name: text(meta.name),
+        mime: text(meta.mime),
+        metadata,
+        chunks,
+        is_late: false,
+    };
+    Ok(Version { needle, checksum, body_bytes })
 }

@@ -88,7 +88,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         return Ok(response);
     }
     if wants_deleted == Some(true) && matches!(found, Err(ReadError::NotFound)) {
-        let text = "readDeleted is not supported: restore a deleted file from a backup";
+        let text = "readDeleted is not supported: bring the file back with `dulse undelete`";
         return Err(Problem::new(Code::BadRequest, text));
     }
     let found = found.map_err(|error| read_problem(path.fid, &error))?;

@@ -36,7 +36,10 @@ pub(super) async fn intact_copy(
 ) -> Result<Option<LargeNeedle>, Problem> {
     match volume.locate(fid.key) {
         // The stub's rows have the cookies of erasure-coded needles.
-        Some(local) if local.dat.stub().is_none() && volume.config().is_shared() => {
+        Some(local)
+            if local.dat.stub().is_none_or(|stub| !stub.is_in_base(local.offset))
+                && volume.config().is_shared() =>
+        {
             Box::pin(copy_unless_trusted(state, volume, fid, &local)).await
         }
         _ => Ok(None),

@@ -26,7 +26,7 @@ use futures_util::FutureExt;
 use super::{
     changes, delete,
     epoch_change::{self, EpochWait, FailedWrite},
-    forward, hung_disk, pages, read,
+    forward, hung_disk, link, pages, read,
     read_retry::{self, read_around_failover},
     state::{HttpSettings, PublicPort},
     tokens::{check_token, with_new_token},
@@ -100,10 +100,8 @@ async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Re
     let permitted = match state.caller {
         Caller::Gateway => Ok(()),
         _ if state.s3_only => Err(fid_api_closed()),
-        Caller::Trusted => Ok(()),
-        Caller::Public => {
-            refuse_master_route(state, request).and_then(|()| check_token(state, request))
-        }
+        Caller::Trusted => link::attach(state, request).map(drop),
+        Caller::Public => check_public(state, request),
     };
     let mut response = match permitted.and_then(|()| state.settings.masters.require_accepted()) {
         Ok(()) if is_write(&request.method) && trust::is_untrusted(state) => {
@@ -122,6 +120,11 @@ async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Re
         problem.code = Code::VolumeUnavailable;
     }
     response
+}
+
+fn check_public(state: &PublicPort, request: &mut Parts) -> Result<(), Problem> {
+    refuse_master_route(state, request)?;
+    if link::attach(state, request)? { Ok(()) } else { check_token(state, request) }
 }
 
 fn count(

@@ -8,6 +8,7 @@ use dulse_shared::{
 
 use super::{
     forward::fid_of,
+    link,
     needle_path::{self, NeedlePath},
     query::Query,
     state::{HttpSettings, PublicPort},
@@ -34,7 +35,7 @@ pub(super) fn check_token(port: &PublicPort, request: &Parts) -> Result<(), Prob
 }
 
 /// The head of an authorized write with a new token, because its own may have expired during the
-/// upload, or during a wait for the volume. `None` if writes need no token.
+/// upload, or during a wait for the volume. A link keeps its limits. `None` if writes need no token.
 pub(super) fn with_new_token(port: &PublicPort, request: &Parts) -> Option<Box<Parts>> {
     let HttpSettings { tokens, clock, .. } = &port.settings;
     if port.caller == Caller::Gateway {
@@ -43,7 +44,10 @@ pub(super) fn with_new_token(port: &PublicPort, request: &Parts) -> Option<Box<P
     let key = tokens.write.as_ref()?;
     let query = request.uri.query();
     let may_list = Query::new(query).is_true("cm");
-    let token = key.sign(Claim { may_list, ..fid_of(request)?.into() }, clock.wall_secs());
+    let token = match link::of(request) {
+        Some(link) => key.sign_link(link, clock.wall_secs(), None),
+        None => key.sign(Claim { may_list, ..fid_of(request)?.into() }, clock.wall_secs()),
+    };
     // The first `jwt` parameter takes precedence over any other token.
     let uri = format!("{}?jwt={token}&{}", request.uri.path(), query.unwrap_or_default());
     let mut renewed = Box::new(request.clone());

@@ -15,7 +15,7 @@ use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
     protocol::needle_restore::{self, RestoreMode},
-    wire::{Code, Condition, Problem, UploadResponse},
+    wire::{Code, Condition, FeatureLevel, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +24,7 @@ use super::{
     content_headers,
     epoch_change::{FailedWrite, reopens_soon},
     error::{volume_not_here, write_problem},
-    manifest_upload,
+    link, manifest_upload,
     needle_path::{self, NeedlePath},
     query::Query,
     replaced::{check_cookie, intact_copy},
@@ -34,7 +34,10 @@ use super::{
     upload::{self, Upload},
 };
 use crate::{
-    engine::{log::WriteError, needle_data::NeedleData, space::is_within_margin, volume::Volume},
+    engine::{
+        base::is_converting, log::WriteError, needle_data::NeedleData, space::is_within_margin,
+        volume::Volume,
+    },
     format::{DataLen, NeedleMeta, NewNeedle},
     io::writer::{self, Put, PutMode, PutOutcome},
     replication::SendAhead,
@@ -66,12 +69,13 @@ async fn store(
     let path = needle_path::decode(request.uri.path()).map_err(Problem::from)?;
     let (path, volume, options) = target(state, request, &path)?;
     check_access(state, &volume, path.fid, request).await?;
-    let mode = options.put_mode(state, &volume, path.fid).await?;
+    let mode = options.put_mode(state, request, &volume, path.fid).await?;
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
     let (mut upload, reservation) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
+    link::check_file(request, &upload.info)?;
     let file_len = upload.inspect().await?;
     // A gateway's manifest lists chunks that it has just written, so it needs no check.
     if options.is_chunk_manifest && state.caller != Caller::Gateway {
@@ -124,6 +128,7 @@ async fn store(
 
 fn put_problem(state: &PublicPort, request: &Parts, fid: Fid, error: &WriteError) -> Problem {
     match error {
+        WriteError::Exists if link::of(request).is_some() => link::already_used(),
         WriteError::Exists => trust::refuse_overwrite(state, request),
         // Only a restore is conditional on a version of the needle.
         WriteError::NotFound => restore_conflict(fid),
@@ -209,11 +214,10 @@ fn target<'a>(
     // it filled. A gateway takes fids by the thousand and would use up that margin, so it retries
     // in another volume instead.
     let is_promised = || state.caller != Caller::Gateway && is_within_margin(&volume);
-    let is_restorable = || {
-        options.restore.is_some()
-            && volume.condition() == Condition::Full
-            && volume.config().coding.is_none()
-    };
+    if options.restore.is_some() {
+        check_coding_allows_restore(state, &volume)?;
+    }
+    let is_restorable = || options.restore.is_some() && volume.condition() == Condition::Full;
     // A volume that refuses uploads still returns 204 for an identical needle.
     if let Err(refusal) = volume.check_takes_uploads()
         && volume.locate(path.fid.key).is_none()
@@ -225,6 +229,21 @@ fn target<'a>(
         return Err(write_problem(path.fid, &refusal.into()));
     }
     Ok((path, volume, options))
+}
+
+fn check_coding_allows_restore(state: &PublicPort, volume: &Volume) -> Result<(), Problem> {
+    let config = volume.config();
+    let Some(coding) = &config.coding else { return Ok(()) };
+    let id = volume.id();
+    if state.settings.store.level().active() < FeatureLevel::UNDELETE {
+        let text = format!("volume {id} is erasure-coded: run `dulse cluster finalize-upgrade`");
+        return Err(Problem::new(Code::Forbidden, text));
+    }
+    if is_converting(&config) {
+        let text = format!("volume {id} is {}", coding.stage.words());
+        return Err(Problem::new(Code::NotReady, text));
+    }
+    Ok(())
 }
 
 /// Refuses SeaweedFS's `type=replicate`. Replication uses the cluster port, where peers are known
@@ -243,7 +262,7 @@ struct Options {
     ts: Option<u64>,
     ttl: Option<Ttl>,
     is_chunk_manifest: bool,
-    /// Set if the needle comes from a backup, which is possible only on the cluster port.
+    /// Set if the needle is restored, which is possible only on the cluster port.
     restore: Option<RestoreMode>,
 }
 
@@ -266,19 +285,19 @@ impl Options {
     async fn put_mode(
         &self,
         state: &PublicPort,
+        request: &Parts,
         volume: &Arc<Volume>,
         fid: Fid,
     ) -> Result<PutMode, Problem> {
         let Some(restore) = self.restore else {
             let is_time_given = self.ts.is_some();
-            return Ok(if trust::may_replace(state) {
+            return Ok(if link::of(request).is_none() && trust::may_replace(state) {
                 PutMode::Upload { is_time_given }
             } else {
                 PutMode::Create { is_time_given }
             });
         };
-        let may_replace = restore == RestoreMode::Replace;
-        let condition = Box::pin(writer::prepare_restore(volume, fid.key, fid.cookie, may_replace));
+        let condition = Box::pin(writer::prepare_restore(volume, fid.key, fid.cookie, restore));
         condition.await.map(PutMode::Restore).ok_or_else(|| restore_conflict(fid))
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dulse_shared::{
     id::{Cookie, NeedleKey},
+    protocol::needle_restore::RestoreMode,
     wire::Condition,
 };
 use futures_util::future::OptionFuture;
@@ -51,7 +52,7 @@ pub(crate) enum PutMode {
     /// As an upload that changes no needle. It fails with [`WriteError::Exists`] if its key has been
     /// used, unless for an identical needle.
     Create { is_time_given: bool },
-    /// As a needle from a backup, which a full volume accepts too.
+    /// As a restored needle, which a full volume accepts too.
     Restore(PutCondition),
 }
 
@@ -147,19 +148,29 @@ impl Put {
 }
 
 /// Looks at a needle that is about to be restored, and returns the condition that it stays as it
-/// is. Returns `None` if it may be readable, unless the restore `may_replace` it.
+/// is. Returns `None` if it is not as `mode` requires.
 pub(crate) async fn prepare_restore(
     volume: &Arc<Volume>,
     key: NeedleKey,
     cookie: Cookie,
-    may_replace: bool,
+    mode: RestoreMode,
 ) -> Option<PutCondition> {
     let seen = volume.locate(key).map(|located| located.place());
-    // An expired needle keeps its record until a vacuum.
-    let is_free = may_replace
-        || seen.is_none()
-        || matches!(reader::read_needle(volume, key, cookie).await, Err(ReadError::NotFound));
-    is_free.then_some(PutCondition::Restore { seen })
+    let is_as_required = match mode {
+        RestoreMode::Replace => true,
+        // An expired needle keeps its record until a vacuum.
+        RestoreMode::Missing => {
+            seen.is_none()
+                || matches!(
+                    reader::read_needle(volume, key, cookie).await,
+                    Err(ReadError::NotFound)
+                )
+        }
+        RestoreMode::Version(stamp) => reader::read_ends(volume, key, cookie)
+            .await
+            .is_ok_and(|live| live.version().ts == stamp),
+    };
+    is_as_required.then_some(PutCondition::Restore { seen })
 }
 
 /// Deletes a needle. Returns the size of its body, which is never 0.

@@ -24,7 +24,10 @@ use crate::{
     disk::{Stub, VolumeFile},
     engine::{
         base::{base_of, stub_file},
-        compact::{Compacted, CompactionError, compacted_bytes, delete_expired},
+        compact::{
+            Compacted, CompactionError, Output, Saving, compacted_bytes, delete_expired, rewrite,
+        },
+        deleted::check_space,
         log::bad_record,
         moving::move_target,
         volume::Volume,
@@ -93,7 +96,10 @@ impl Worker {
                 // A coded volume always fits: the masters find the space for its shards, and it
                 // takes no volume slot.
                 let candidate = Candidate { fits: true, ..self.candidate(&volume, disk_headroom) };
-                if candidate.has_garbage(threshold) {
+                if candidate.has_garbage(threshold)
+                    && !stub.wants_vacuum()
+                    && (disk_headroom.is_short() || check_space(&volume).is_ok())
+                {
                     stub.request_vacuum();
                 }
                 coded.extend((!stub.wants_vacuum()).then_some(candidate));
@@ -200,7 +206,7 @@ impl Worker {
         // The live needles are read a second time, to verify the copy.
         self.starts(report.size_bytes.saturating_add(report.live_bytes));
         let mut step_began = self.clock.boot();
-        volume.compact(&mut |bytes| {
+        rewrite(volume, Output::Compacted, self.saving(volume), &mut |bytes| {
             // With little free space, clients are waiting for the vacuum, so it sleeps less.
             let factor = if self.dir.is_short() { 1 } else { REST_PER_STEP };
             let rest = (self.clock.since(step_began) * factor).min(MAX_REST);
@@ -208,6 +214,19 @@ impl Worker {
             step_began = self.clock.boot();
             goes_on
         })
+    }
+
+    /// An automatic vacuum waits until the deleted files can be saved, unless space or slots are short.
+    fn saving(&self, volume: &Volume) -> Saving {
+        let is_asked_for = self.state.lock().running.last().is_some_and(|job| job.is_asked_for);
+        if is_asked_for
+            || volume.has_lost_index.load(Ordering::Relaxed)
+            || self.headroom().is_short()
+        {
+            Saving::IfPossible
+        } else {
+            Saving::Required
+        }
     }
 
     /// Waits for the repair of a needle that has stopped a vacuum, and of its neighbours. Returns
@@ -278,6 +297,9 @@ impl Worker {
                      needles deleted, writes blocked for {} ms",
                     writes_stopped.as_millis()
                 );
+            }
+            Err(error @ CompactionError::Postponed(_)) => {
+                tracing::info!(volume = %volume.id(), "{error}");
             }
             Err(error) => {
                 self.vacuum_metrics.failures.inc();

@@ -44,7 +44,7 @@ fn encode(encoder: &mut DescriptorEncoder, store: &Store) -> std::fmt::Result {
         .iter()
         .zip(store.data_dirs())
         .map(|(report, dir)| (report.dir.clone(), signed(dir.space().trash().purgeable_bytes())));
-    let help = "Size of the deleted volumes and shards in the trash, by `dir`";
+    let help = "Size of the deleted volumes, shards and files in the trash, by `dir`";
     encode_family(encoder, "trash_bytes", help, "dir", trash)?;
     let kept = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.min_free_bytes)));
     let help = "The effective --min-free-space, by `dir`";

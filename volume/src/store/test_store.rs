@@ -25,6 +25,7 @@ use crate::{
         metrics::EngineMetrics,
         needle_data::NeedleData,
         open::Opener,
+        retention::Retention,
         volume::{Shared, Volume},
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
@@ -48,6 +49,7 @@ pub(crate) fn open(disk: &SimulatedDisk, clock: &Clock) -> (Store, UnboundedRece
         metrics: EngineMetrics::register(&Metrics::default()),
         outbox,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     let opener = Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four };
     let store = Store::open(dirs.unwrap(), opener).unwrap();

@@ -29,6 +29,7 @@ use dulse_volume::{
         log::{Outbox, Write, WriteError, Written, close},
         metrics::EngineMetrics,
         open::{Files, OpenError, Opener, read_sidecar, stray_names},
+        retention::Retention,
         volume::{Shared, Volume},
     },
     format::{Needle, NeedleMeta, NewNeedle, OffsetWidth, RowSize},
@@ -120,6 +121,7 @@ pub fn opener_at(clock: Clock) -> Opener {
         metrics: EngineMetrics::register(&Metrics::default()),
         outbox: Outbox::new().0,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four }
 }

@@ -26,7 +26,7 @@ use dulse_volume::{
     disk::{Disk, RealDisk, open_data_dirs},
     engine::{
         clock_trust::ClockTrust, lease::Lease, log::Outbox, metrics::EngineMetrics, open::Opener,
-        volume::Shared,
+        retention::Retention, volume::Shared,
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
     http::{HttpSettings, PublicPort},
@@ -102,6 +102,7 @@ pub fn open_store(dir: &Path, clock: Clock) -> Store {
         metrics: EngineMetrics::register(&Metrics::default()),
         outbox: Outbox::new().0,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     let default_width = OffsetWidth::Four;
     let opener = Opener { shared: Arc::new(shared), default_width };

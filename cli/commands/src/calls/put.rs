@@ -91,8 +91,8 @@ async fn put_file(
     let options = UploadOptions {
         assign: request.assign.clone(),
         name: request.name.clone().or(own_name),
-        mime: None,
         progress: bar.as_progress(),
+        ..UploadOptions::default()
     };
     let stored = client.upload(&source, &options).await;
     bar.clear();

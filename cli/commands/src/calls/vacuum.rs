@@ -1,14 +1,23 @@
 //! `dulse volume vacuum`: compacts volumes, and prints the reclaimed space.
 
+use std::time::Duration;
+
 use dulse_client::{admin::volume_work::WorkProgress, error::ClientError, files::client::Client};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
+    protocol::undelete::DiskSpace,
     size::ByteSize,
     wire::{VacuumOutcome, VolumeVacuum},
 };
+use futures_util::future::join_all;
 
-use super::{Outcome, work::report};
+use super::{
+    Outcome,
+    work::{report, watch},
+};
+
+const SPACE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Compacts a volume, or all with enough garbage, and prints a line for each.
 pub async fn vacuum(
@@ -18,7 +27,42 @@ pub async fn vacuum(
     json: bool,
 ) -> Result<Outcome, ClientError> {
     let vacuum = client.start_vacuum(volume, garbage_threshold).await?;
-    report(&vacuum, json, went_well, render).await
+    let outcome = report(&vacuum, json, went_well, render).await?;
+    let saved_bytes = if json { 0 } else { saved_bytes(client).await };
+    if saved_bytes > 0 {
+        eprintln!(
+            "the trash keeps {} of deleted files for `dulse undelete`: `df` counts them as used, and \
+             uploads take their space when they need it",
+            ByteSize(saved_bytes)
+        );
+    }
+    Ok(outcome)
+}
+
+/// Compacts a volume, or all, whatever their garbage, and prints only the failures.
+pub(crate) async fn vacuum_quietly(
+    client: &Client,
+    volume: Option<VolumeId>,
+) -> Result<(), ClientError> {
+    for server in watch(&client.start_vacuum(volume, Some(0.0)).await?).await?.servers {
+        for VolumeVacuum { job, last } in &server.volumes {
+            if let Some(last) = last.as_ref().filter(|last| last.error.is_some()) {
+                eprintln!("volume {} on {}: {}", job.volume, server.server, in_words(last));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The size of the saved files on the servers that respond.
+async fn saved_bytes(client: &Client) -> u64 {
+    let servers = client.health().await.map(|health| health.servers).unwrap_or_default();
+    let alive = servers.iter().filter(|server| server.is_alive());
+    let asked = alive.map(|server| {
+        client.peers().fetch::<Vec<DiskSpace>>(&server.cluster_url, DiskSpace::ROUTE, SPACE_LIMIT)
+    });
+    let disks = join_all(asked).await.into_iter().flatten().flatten();
+    disks.flat_map(|disk| disk.saved_files).map(|(_, bytes)| bytes).sum()
 }
 
 fn went_well(vacuum: &VolumeVacuum) -> bool {

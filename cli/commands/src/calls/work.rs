@@ -17,7 +17,7 @@ const PAUSES: [Duration; 3] =
     [Duration::from_millis(20), Duration::from_millis(100), Duration::from_secs(1)];
 
 /// Polls until the jobs finish, and shows a progress bar meanwhile.
-async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientError> {
+pub(super) async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientError> {
     let mut progress = work.progress().await?;
     let bar = Bar::new(W::WORD, Some(progress.total_bytes));
     let mut looks = 0;

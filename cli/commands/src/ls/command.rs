@@ -1,22 +1,23 @@
 //! The flags and the steps of `dulse ls`.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, SystemTime},
-};
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use dulse_cli_roles::flags::{AdminArgs, OutputArgs, parse_duration};
-use dulse_shared::{id::Collection, process::Exit};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+use dulse_shared::{
+    id::{Collection, Ts},
+    process::Exit,
+};
 
 use super::{
+    deleted::list_deleted,
     errors::{blocking, failure},
     fetch,
     join::Join,
     output::Output,
     wanted::Wanted,
 };
+use crate::time_range::{TimeRange, parse_time};
 
 /// List the files that are stored by fid, or compare them with your database.
 ///
@@ -24,7 +25,8 @@ use super::{
 /// The order is unspecified. S3's objects and the chunks of large files are left out.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse ls --collection uploads --since 2h --json\n  \
+    dulse ls --collection uploads --json\n  \
+    dulse ls --deleted --since 2h\n  \
     psql -Atc 'select fid from files' | dulse ls --compare -")]
 pub struct LsArgs {
     /// List only this collection; "" is the unnamed one.
@@ -32,13 +34,16 @@ pub struct LsArgs {
     collection: Option<Collection>,
     /// List only files that were uploaded since then: an age such as 2h, or a time in RFC 3339.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    since: Option<SystemTime>,
+    since: Option<Ts>,
     /// List only files that were uploaded before then.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    until: Option<SystemTime>,
+    until: Option<Ts>,
+    /// List the deleted files that `dulse undelete` can bring back. The times are then those of the deletes.
+    #[arg(long)]
+    deleted: bool,
     /// Compare with a list of all the fids that you use, one to a line; - is standard input. Each line of
     /// the output then begins with orphan, missing or missing-chunk.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["collection", "since", "until"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["collection", "since", "until", "deleted"])]
     compare: Option<PathBuf>,
     /// How much older than the list an orphan must be. It must exceed the time from the start of an upload
     /// until its fid is in your database.
@@ -52,7 +57,11 @@ pub struct LsArgs {
 
 impl LsArgs {
     pub async fn run(self) -> Result<(), Exit> {
+        let range = TimeRange::new(self.since, self.until)?;
         let client = self.admin.connect()?;
+        if self.deleted {
+            return list_deleted(&client, self.collection.as_ref(), range, self.output.json).await;
+        }
         let spool_dir = tempfile::tempdir().map_err(failure)?;
         let dir = spool_dir.path().to_owned();
         // The list comes first, so that each of its files is stored before its volume is read.
@@ -77,7 +86,7 @@ impl LsArgs {
                     Ok(())
                 }
                 None => {
-                    join.list(self.since, self.until, &mut output)?;
+                    join.list(range, &mut output)?;
                     output.finish()
                 }
             }
@@ -92,13 +101,4 @@ impl LsArgs {
         let consequence = if is_comparison { ", so no orphan is printed" } else { "" };
         Err(Exit::Failed(format!("the listing is incomplete{consequence}: see `dulse status`")))
     }
-}
-
-fn parse_time(text: &str) -> Result<SystemTime, String> {
-    if let Ok(time) = OffsetDateTime::parse(text, &Rfc3339) {
-        return Ok(time.into());
-    }
-    let expected = |_| "expected an age such as 2h, or a time such as 2027-01-05T12:00:00Z";
-    let age = parse_duration(text).map_err(expected)?;
-    Ok(SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH))
 }

@@ -62,10 +62,7 @@ pub(super) async fn fetch_all(
     if let Some(collection) = collection
         && specs.is_empty()
     {
-        let name = collection.as_str();
-        return Err(Exit::Failed(format!(
-            "there is no collection {name:?}: see `dulse collection list`"
-        )));
+        return Err(unknown_collection(collection));
     }
     let servers = &client.health().await.map_err(failed)?.servers;
     let bar = styled("listing", Some(specs.len() as u64), "{msg} {pos} of {len} volumes");
@@ -80,6 +77,11 @@ pub(super) async fn fetch_all(
     bar.finish_and_clear();
     listing.references.flush().map_err(failure)?;
     Ok(listing)
+}
+
+pub(super) fn unknown_collection(collection: &Collection) -> Exit {
+    let name = collection.as_str();
+    Exit::Failed(format!("the collection {name:?} has no such files: see `dulse collection list`"))
 }
 
 impl Listing {

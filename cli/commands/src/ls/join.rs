@@ -20,6 +20,7 @@ use super::{
     output::{Difference, Output},
     wanted::Wanted,
 };
+use crate::time_range::TimeRange;
 
 pub(super) struct Join {
     listing: Listing,
@@ -49,19 +50,11 @@ impl Join {
         Self { listing }
     }
 
-    pub(super) fn list(
-        &self,
-        since: Option<SystemTime>,
-        until: Option<SystemTime>,
-        output: &mut Output,
-    ) -> io::Result<()> {
+    pub(super) fn list(&self, range: TimeRange, output: &mut Output) -> io::Result<()> {
         for (id, volume) in &self.listing.volumes {
             let chunks = self.chunks_in(*id)?;
             volume.for_each(|needle| {
-                let written = written(&needle);
-                let is_in_range = since.is_none_or(|since| written >= since)
-                    && until.is_none_or(|until| written < until);
-                if is_in_range && !chunks.contains(&needle.fid) {
+                if range.contains(needle.stamp) && !chunks.contains(&needle.fid) {
                     output.file(None, &volume.collection, &needle)?;
                 }
                 Ok(())

@@ -5,6 +5,7 @@
 
 mod buckets;
 mod command;
+mod deleted;
 mod errors;
 mod fetch;
 mod join;

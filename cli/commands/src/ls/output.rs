@@ -7,7 +7,7 @@ use std::{
 
 use dulse_backup::directory::time_text;
 use dulse_shared::{
-    id::{Collection, Fid},
+    id::{Collection, Fid, Ts},
     protocol::listing::ListedNeedle,
 };
 use serde::Serialize;
@@ -33,6 +33,8 @@ struct FileJson<'a> {
     collection: &'a str,
     size: u64,
     written_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_ms: Option<u64>,
     name: &'a str,
     mime: &'a str,
     metadata: &'a BTreeMap<String, String>,
@@ -50,24 +52,53 @@ impl Output {
         collection: &Collection,
         needle: &ListedNeedle,
     ) -> io::Result<()> {
+        self.line(difference, collection, needle, None)
+    }
+
+    pub(super) fn deleted_file(
+        &mut self,
+        collection: &Collection,
+        needle: &ListedNeedle,
+        deleted: Ts,
+    ) -> io::Result<()> {
+        self.line(None, collection, needle, Some(deleted.0 / 1_000_000))
+    }
+
+    fn line(
+        &mut self,
+        difference: Option<Difference>,
+        collection: &Collection,
+        needle: &ListedNeedle,
+        deleted_ms: Option<u64>,
+    ) -> io::Result<()> {
         let ListedNeedle { fid, size, stamp, name, mime, metadata, chunks, .. } = needle;
         let state = difference.map(|difference| match difference {
             Difference::Orphan => "orphan",
             Difference::MissingChunk => "missing-chunk",
         });
-        let (fid, size, written_ms) = (*fid, *size, stamp.0 / 1_000_000);
+        let written_ms = stamp.0 / 1_000_000;
         if self.is_json {
             let collection = collection.as_str();
-            let file =
-                FileJson { state, fid, collection, size, written_ms, name, mime, metadata, chunks };
+            let file = FileJson {
+                state,
+                fid: *fid,
+                collection,
+                size: *size,
+                written_ms,
+                deleted_ms,
+                name,
+                mime,
+                metadata,
+                chunks,
+            };
             serde_json::to_writer(&mut self.stdout, &file)?;
             return writeln!(self.stdout);
         }
         if let Some(state) = state {
             write!(self.stdout, "{state}\t")?;
         }
-        let (time, mime, name) = (time_text(written_ms), as_column(mime), as_column(name));
-        writeln!(self.stdout, "{fid}\t{size}\t{time}\t{mime}\t{name}")
+        let time = time_text(deleted_ms.unwrap_or(written_ms));
+        writeln!(self.stdout, "{fid}\t{size}\t{time}\t{}\t{}", as_column(mime), as_column(name))
     }
 
     pub(super) fn missing(&mut self, fid: Fid) -> io::Result<()> {

@@ -6,11 +6,7 @@ use dulse_backup::{
 };
 use dulse_cli_roles::routing::remote;
 use dulse_s3_gateway::import::from_backup::Outcome;
-use dulse_shared::{
-    id::Fid,
-    net::tasks::Tasks,
-    process::{Exit, failed},
-};
+use dulse_shared::{id::Fid, net::tasks::Tasks, process::Exit};
 
 use super::{args::RestoreDataArgs, report::Report, source::Source};
 
@@ -59,11 +55,9 @@ async fn connect(
     let cluster = &args.data.admin.cluster;
     let client = cluster.connect()?;
     require_inventory(&client).await?;
-    let coding = client.erasure_coding(None).await.map_err(failed)?;
-    let coded = coding.volumes.iter().map(|volume| volume.id).collect();
     let volumes = remote::cluster(client, cluster.masters(), Some(tasks)).await?.volumes;
     let generation = source.generation.clone();
-    let mut restore = FidRestore::new(generation, volumes, coded, args.overwrite);
+    let mut restore = FidRestore::new(generation, volumes, args.overwrite);
     restore.is_dry_run = args.dry_run;
     Ok(restore)
 }

@@ -28,6 +28,7 @@ use super::{
         parse_rate, parse_replication,
     },
 };
+use dulse_shared::duration::parse_duration;
 
 /// The environment variable in which a package, such as a container image, lists its own defaults
 /// for the servers' flags.
@@ -190,6 +191,11 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "TIME", env = "DULSE_REPAIR_DELAY", default_value = "10s",
         value_parser = parse_interval)]
     pub(crate) repair_delay: Duration,
+    /// How long, at least, `dulse undelete` can bring back a deleted or overwritten file, while the disks
+    /// have the space; 0 keeps nothing past a vacuum. The longest value among the masters applies.
+    #[arg(long, value_name = "TIME", env = "DULSE_KEEP_DELETED", default_value = "3d",
+        value_parser = parse_duration)]
+    pub(crate) keep_deleted: Duration,
     /// Comma-separated addresses of all masters; use three or five, and the same list on every machine.
     /// On a machine that is not listed, `dulse server` runs no master [default: a single master].
     #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]

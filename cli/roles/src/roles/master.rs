@@ -102,6 +102,7 @@ pub(super) fn master_options(
     let mut options = args.coding.apply(args.raft.options());
     options.admin_key = args.admin_token.key()?;
     options.s3_only = fid_api.s3_only;
+    options.keep_deleted = args.keep_deleted;
     options.is_replication_implicit = args.default_replication.is_none();
     Ok(options)
 }

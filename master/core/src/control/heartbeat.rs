@@ -108,6 +108,8 @@ pub(crate) async fn receive(
     let answer = build_response(cluster, cluster_id, server, is_leader, received, foreign);
     let mut response = HeartbeatResponse { answer, orders: orders_for(cluster, server) };
     response.orders.trusted_clients = is_leader.then(|| cluster.access.trusted_clients().clone());
+    response.orders.keep_deleted_secs =
+        cluster.access.keep_deleted.get().map_or(0, |period| period.as_secs());
     add_volume_orders(cluster, server, is_full, &mut response);
     Ok(response)
 }

@@ -27,6 +27,7 @@ pub mod state;
 pub mod status;
 mod submit;
 mod trust;
+mod upload_links;
 pub mod view;
 
 pub use cluster::cluster_routes;

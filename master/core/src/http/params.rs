@@ -97,7 +97,10 @@ impl Params {
         Ok(self.parsed(name)?.is_some_and(|QueryFlag(is_set)| is_set))
     }
 
-    fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Problem> {
+    pub(super) fn parsed<T: FromStr<Err: Display>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Problem> {
         let Some(value) = self.value(name) else { return Ok(None) };
         let invalid = |error| bad_request(format!("invalid parameter {name}={value}: {error}"));
         value.parse().map(Some).map_err(invalid)

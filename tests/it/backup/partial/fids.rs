@@ -177,7 +177,7 @@ fn an_upload_that_commits_during_the_restore_of_its_fid_wins() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_file_returns_to_all_replicas_and_to_a_coded_volume_once_that_is_decoded() {
+fn scenario_a_file_returns_to_all_replicas_also_of_a_coded_volume() {
     let server = Server::builder().flag("--default-replication=001").start();
     let _others = [server.volume_server().start(), server.volume_server().start()];
     let healthy = "cluster wait --healthy --servers=3 --timeout=100s";
@@ -192,11 +192,6 @@ fn scenario_a_file_returns_to_all_replicas_and_to_a_coded_volume_once_that_is_de
     administer(&server, &format!("volume encode {volume} --code=2+1"));
     administer(&server, healthy);
 
-    let advice = [&format!("`dulse volume decode {volume}`")[..], "needs about", "volume encode"];
-    restore(&server, dir.path(), &whole, 1, &advice);
-    assert_eq!(read(&server, &chunk), None);
-    administer(&server, &format!("volume decode {volume}"));
-    administer(&server, healthy);
     restore(&server, dir.path(), &whole, 0, &["1 restored"]);
     let replicas = copies(&server, &whole);
     assert_eq!(replicas.len(), 2);

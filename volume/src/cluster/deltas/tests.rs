@@ -35,6 +35,7 @@ use crate::{
         marks::{learn_mark, stale_in},
         metrics::EngineMetrics,
         open::Opener,
+        retention::Retention,
         volume::{Shared, Volume},
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
@@ -72,6 +73,7 @@ fn open_store(dir: DataDir) -> Store {
         metrics: EngineMetrics::register(&Metrics::default()),
         outbox: Outbox::new().0,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     let opener = Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four };
     let store = Store::open(vec![dir], opener).unwrap();

@@ -29,6 +29,7 @@ use crate::{
         log::{Outbox, Write, WriteError, Written},
         metrics::EngineMetrics,
         open::Opener,
+        retention::Retention,
         volume::{Shared, Volume},
     },
     erasure::{BaseReader, BaseRow, Descriptor, PAGE_BYTES, seal},
@@ -37,16 +38,15 @@ use crate::{
 };
 
 const RUN: Incarnation = Incarnation(1);
-const COOKIE: Cookie = Cookie(0xc00c);
+pub(super) const COOKIE: Cookie = Cookie(0xc00c);
 
-struct Rig<'a> {
-    runtime: &'a Runtime,
-    disk: SimulatedDisk,
-    volume: Arc<Volume>,
+pub(super) struct Rig<'a> {
+    pub(super) runtime: &'a Runtime,
+    pub(super) disk: SimulatedDisk,
+    pub(super) volume: Arc<Volume>,
 }
 
-fn opener() -> Opener {
-    let clock = Clock::manual(1_795_305_600_000_000_000);
+fn opener(clock: Clock) -> Opener {
     let shared = Shared {
         clock: clock.clone(),
         run: RUN,
@@ -56,17 +56,18 @@ fn opener() -> Opener {
         metrics: EngineMetrics::register(&Metrics::default()),
         outbox: Outbox::new().0,
         lease: Lease::default(),
+        retention: Retention::default(),
     };
     Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four }
 }
 
-fn key(number: u64) -> NeedleKey {
+pub(super) fn key(number: u64) -> NeedleKey {
     NeedleKey::new(number).unwrap()
 }
 
 impl<'a> Rig<'a> {
     /// Needles 1 to 6 of 3,000 bytes with their number, of which 1 is deleted.
-    fn new(runtime: &'a Runtime, seed: u64) -> Self {
+    pub(super) fn new(runtime: &'a Runtime, seed: u64) -> Self {
         let disk = SimulatedDisk::new(seed);
         let dir = open_dir(&disk);
         let config = VolumeConfig {
@@ -85,7 +86,9 @@ impl<'a> Rig<'a> {
         let rig = Self {
             runtime,
             disk,
-            volume: opener().create(&dir, ClusterId::from(1), config).unwrap(),
+            volume: opener(Clock::manual(1_795_305_600_000_000_000))
+                .create(&dir, ClusterId::from(1), config)
+                .unwrap(),
         };
         (1..=6).for_each(|number| assert!(rig.put(number, number as u8).is_ok()));
         rig.delete(1, COOKIE).unwrap();
@@ -101,7 +104,7 @@ impl<'a> Rig<'a> {
         self.volume.commit(vec![Write::Put(needle)]).remove(0)
     }
 
-    fn delete(&self, number: u64, cookie: Cookie) -> Result<Written, WriteError> {
+    pub(super) fn delete(&self, number: u64, cookie: Cookie) -> Result<Written, WriteError> {
         self.volume.commit(vec![Write::Delete { key: key(number), cookie }]).remove(0)
     }
 
@@ -116,7 +119,7 @@ impl<'a> Rig<'a> {
         (1..=9).filter_map(read).collect()
     }
 
-    fn enter(&self, stage: Option<CodingStage>) -> LogReport {
+    pub(super) fn enter(&self, stage: Option<CodingStage>) -> LogReport {
         let config = (*self.volume.config()).clone();
         let code = "2+1".parse().unwrap();
         let encoder = config.members[0];
@@ -131,7 +134,7 @@ impl<'a> Rig<'a> {
         self.volume.accept_config(ClusterId::from(1), config).unwrap()
     }
 
-    fn encode(&self) -> (Descriptor, Vec<Vec<u8>>) {
+    pub(super) fn encode(&self) -> (Descriptor, Vec<Vec<u8>>) {
         self.enter(Some(CodingStage::Encoding));
         let mut base = Vec::new();
         let mut rows = Vec::new();
@@ -161,19 +164,20 @@ impl<'a> Rig<'a> {
         reader(&descriptor, serving(&shards)).0
     }
 
-    fn convert(&self, output: Output<'_>) -> Result<(), CompactionError> {
+    pub(super) fn convert(&self, output: Output<'_>) -> Result<(), CompactionError> {
         convert(&self.volume, output, &mut |_| true)
     }
 
     /// Cuts the power, and opens the volume again.
-    fn crash(self, base: &BaseReader) -> Self {
+    pub(super) fn crash(self, base: Option<&BaseReader>) -> Self {
         let Self { runtime, disk, volume } = self;
         let name = VolumeName { collection: Collection::default(), id: FIRST().volume };
+        let clock = volume.clock().clone();
         drop(volume);
         disk.crash();
-        let volume = opener().open(&open_dir(&disk), &name).unwrap();
+        let volume = opener(clock).open(&open_dir(&disk), &name).unwrap();
         if let Some(stub) = stub_file(&volume).as_deref().and_then(|file| file.stub()) {
-            stub.connect(&base.access);
+            stub.connect(&base.unwrap().access);
         }
         Self { runtime, disk, volume }
     }
@@ -194,7 +198,7 @@ fn a_crash_at_any_operation_of_a_switch_or_a_decoding_changes_no_answer() {
         rig.disk.stop_after(after);
         let converted =
             rig.convert(if is_decoding { Output::Decoded } else { Output::Stub(&base) });
-        rig = rig.crash(&base);
+        rig = rig.crash(Some(&base));
         let is_converted = base_of(&rig.volume).is_some() != is_decoding;
         assert!(
             is_converted || converted.is_err(),
@@ -204,7 +208,7 @@ fn a_crash_at_any_operation_of_a_switch_or_a_decoding_changes_no_answer() {
         assert_eq!(rig.live(), [3, 4, 5, 6], "after {after} operations");
         rig.delete(3, COOKIE).unwrap();
         rig.disk.erase("/data/7.idx".as_ref());
-        assert_eq!(rig.crash(&base).live(), [4, 5, 6], "after {after} operations");
+        assert_eq!(rig.crash(Some(&base)).live(), [4, 5, 6], "after {after} operations");
     }
     assert!(outcomes.as_flattened().iter().all(|count| *count > 8), "{outcomes:?}");
 }
@@ -232,7 +236,7 @@ fn a_stub_deletes_without_its_shards_and_reports_them_as_unavailable_not_corrupt
 }
 
 #[test]
-fn a_replica_never_switches_to_a_base_that_lacks_one_of_its_writes() {
+fn a_replica_keeps_the_writes_that_the_base_lacks() {
     let runtime = Runtime::new().unwrap();
     for (number, live) in [(3, vec![99, 4, 5, 6]), (9, vec![3, 4, 5, 6, 99])] {
         let rig = Rig::new(&runtime, 1);
@@ -240,8 +244,10 @@ fn a_replica_never_switches_to_a_base_that_lacks_one_of_its_writes() {
         rig.enter(None);
         rig.put(number, 99).unwrap();
         rig.enter(Some(CodingStage::Coded));
-        assert!(rig.convert(Output::Stub(&base)).is_err());
+        rig.convert(Output::Stub(&base)).unwrap();
         assert_eq!(rig.live(), live);
+        rig.disk.erase("/data/7.idx".as_ref());
+        assert_eq!(rig.crash(Some(&base)).live(), live);
     }
 }
 

@@ -129,7 +129,7 @@ fn trash_is_available_and_gives_way_only_as_far_as_needed_with_shards_first() {
     dir.space().claim(Work::Placement, 401).unwrap_err();
     let _fits = dir.space().claim(Work::Placement, 100).unwrap();
     dir.space().clear_reserve();
-    dir.space().purge_expired(DAY_NS);
+    dir.space().purge_expired(DAY_NS, Duration::ZERO);
     assert_eq!(process.trash().len(), 4, "nothing needed the space");
     let _needs_one = dir.space().claim(Work::Placement, 100).unwrap();
     assert_eq!(process.trash(), ["1.1.dat", "2.2.dat", "4.1.torn"]);
@@ -161,7 +161,7 @@ fn trash_that_cannot_be_purged_or_is_gone_is_not_available() {
     process.leave_free(&dir, 400);
     process.disk.plan(Operation::Remove, None, 0, Fault::Fails(13));
     assert_eq!(dir.space().claim(Work::Placement, 100).unwrap_err().usable_bytes, 0);
-    dir.space().purge_expired(0);
+    dir.space().purge_expired(0, Duration::ZERO);
     assert_eq!(dir.space().available_bytes(), 900, "it is tried again");
     process.disk.remove(Path::new("/a/trash/1.1.dat")).unwrap();
     process.leave_free(&dir, 400);

@@ -64,6 +64,7 @@ impl Trash {
         if kept.is_empty() {
             return Ok(Vec::new());
         }
+        self.remove_unfinished(&kept)?;
         let files = self.names_in_data_dir()?;
         let is_moved = |name: &VolumeName| {
             !files.contains(&name.with_suffix(VOLUME_FILE)) && time_of(&kept, name).is_some()
@@ -82,9 +83,7 @@ impl Trash {
         let kept = self.names()?;
         let parsed = kept.iter().filter_map(|kept| TrashFileName::parse(kept));
         let of_volumes = parsed.filter(|kept| kept.kind == VOLUME_FILE);
-        let names = of_volumes
-            .filter_map(|kept| VolumeName::parse_dat(&format!("{}.{VOLUME_FILE}", kept.what)));
-        Ok(names.map(|name| name.id).collect())
+        Ok(of_volumes.filter_map(|kept| kept.volume()).collect())
     }
 
     /// The replicas of volume `id` that are in the trash.

@@ -1,7 +1,7 @@
 //! Counts how much of an open data directory's trash can be purged on demand, and purges it.
 //!
-//! Only what a purge would free is counted: deleted volumes and shards. Nothing is counted if the
-//! directory or the last purge has failed.
+//! Only what a purge would free is counted: deleted volumes, shards and saved files. Nothing is
+//! counted if the directory or the last purge has failed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,14 +10,20 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
-use dulse_shared::{clock::BootTime, id::VolumeId, wire::ShardId};
+use dulse_shared::{
+    clock::BootTime,
+    id::VolumeId,
+    protocol::erase::{TrashEntry, TrashKind},
+    wire::ShardId,
+};
 use parking_lot::Mutex;
 
 use super::{
     Trash,
-    purge::{Entry, EntryKind},
+    purge::{Entry, Purge},
 };
 use crate::disk::{OpenMode, ShardFile};
 
@@ -33,6 +39,8 @@ pub(crate) struct TrashLedger {
     purgeable_bytes: AtomicU64,
     /// The volumes that have a replica or a truncated tail here, as of the last recount.
     volumes: Mutex<BTreeSet<VolumeId>>,
+    /// The volumes that have a gap here, as of the last recount.
+    gaps: Mutex<BTreeSet<VolumeId>>,
     is_abandoned: AtomicBool,
     /// Discarded shards that are kept open for readers, keyed by their names in the trash. A purge
     /// closes them, or it would free nothing.
@@ -42,13 +50,18 @@ pub(crate) struct TrashLedger {
 impl TrashLedger {
     pub(in crate::disk) fn new(trash: Trash) -> Self {
         let (moving, sizes, purgeable_bytes, is_abandoned, open_shards) = Default::default();
-        let volumes = Mutex::default();
-        Self { trash, moving, sizes, purgeable_bytes, volumes, is_abandoned, open_shards }
+        let (volumes, gaps) = Default::default();
+        Self { trash, moving, sizes, purgeable_bytes, volumes, gaps, is_abandoned, open_shards }
     }
 
     /// The volumes whose records a repair may find in this trash. It does not wait for the disk.
     pub(crate) fn volumes(&self) -> BTreeSet<VolumeId> {
         self.volumes.lock().clone()
+    }
+
+    /// The volumes whose deleted files are not all kept. It does not wait for the disk.
+    pub(crate) fn gaps(&self) -> BTreeSet<VolumeId> {
+        self.gaps.lock().clone()
     }
 
     pub(crate) fn purgeable_bytes(&self) -> u64 {
@@ -93,8 +106,13 @@ impl TrashLedger {
     pub(in crate::disk) fn recount(&self) {
         let mut sizes = self.sizes.lock();
         let entries = self.entries();
-        *self.volumes.lock() = entries.iter().filter_map(Entry::volume).collect();
-        let entries = entries.into_iter().filter(|entry| entry.kind != EntryKind::Evidence);
+        let volumes_with = |kinds: &[TrashKind]| {
+            let entries = entries.iter().filter(|entry| kinds.contains(&entry.kind));
+            entries.filter_map(Entry::volume).collect()
+        };
+        *self.volumes.lock() = volumes_with(&[TrashKind::Replica, TrashKind::Torn]);
+        *self.gaps.lock() = volumes_with(&[TrashKind::Gap]);
+        let entries = entries.into_iter().filter(Entry::is_purgeable);
         let size_of = |name: &str| {
             let file = self.trash.disk.open(&self.trash.path.join(name), OpenMode::Read);
             file.and_then(|file| file.len()).ok()
@@ -108,9 +126,38 @@ impl TrashLedger {
         self.purgeable_bytes.store(sum, Ordering::Relaxed);
     }
 
-    pub(in crate::disk) fn purge_expired(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) {
+    pub(in crate::disk) fn purge_expired(
+        &self,
+        now_ns: u64,
+        keep_deleted: Duration,
+        is_low: &mut dyn FnMut() -> bool,
+    ) {
         let entries = self.entries().into_iter();
-        self.remove(entries.filter(|entry| entry.is_due(now_ns, is_low)));
+        self.remove(entries.filter(|entry| entry.is_due(now_ns, keep_deleted, is_low)), Purge::Due);
+    }
+
+    /// The entries that have records of a volume.
+    pub(crate) fn list(&self) -> io::Result<Vec<TrashEntry>> {
+        let _moving = self.moving.lock();
+        let entries = self.trash.entries()?.into_iter();
+        let listed = entries.filter(|entry| entry.kind != TrashKind::Gap).filter_map(|entry| {
+            Some(TrashEntry {
+                volume: entry.volume()?,
+                kind: entry.kind,
+                path: self.path_of(&entry)?,
+            })
+        });
+        Ok(listed.collect())
+    }
+
+    /// Purges the entries that [`Self::list`] has given one of these paths.
+    pub(in crate::disk) fn purge_listed(&self, paths: &[String]) {
+        let is_listed = |entry: &Entry| self.path_of(entry).is_some_and(|it| paths.contains(&it));
+        self.remove(self.entries().into_iter().filter(is_listed), Purge::Early);
+    }
+
+    fn path_of(&self, entry: &Entry) -> Option<String> {
+        Some(self.trash.path.join(entry.names.iter().min()?).display().to_string())
     }
 
     fn entries(&self) -> Vec<Entry> {
@@ -129,11 +176,11 @@ impl TrashLedger {
         entry.names.iter().filter_map(|name| sizes.get(name)).sum()
     }
 
-    fn remove(&self, entries: impl Iterator<Item = Entry>) {
+    fn remove(&self, entries: impl Iterator<Item = Entry>, purge: Purge) {
         let close = |entry: &Entry| {
             self.open_shards.lock().retain(|name, _| !entry.names.contains(name));
         };
-        let removed: io::Result<Vec<String>> = self.trash.remove(entries.inspect(close));
+        let removed: io::Result<Vec<String>> = self.trash.remove(entries.inspect(close), purge);
         let path = self.trash.dir.display();
         match removed {
             Ok(removed) => {
@@ -152,12 +199,12 @@ impl TrashLedger {
 }
 
 /// Purges at least `bytes` from the trash of one file system, or else all that is purgeable. Shards
-/// go first, because their data is still in the cluster, and then deleted volumes, each kind oldest
-/// first.
+/// go first, because their data is still in the cluster, then deleted volumes and then saved files,
+/// each kind oldest first.
 pub(in crate::disk) fn purge_oldest(trashes: &[Arc<TrashLedger>], bytes: u64) {
     let mut entries: Vec<(Entry, usize)> = Vec::new();
     for (number, trash) in trashes.iter().enumerate() {
-        let purgeable = trash.entries().into_iter().filter(|e| e.kind != EntryKind::Evidence);
+        let purgeable = trash.entries().into_iter().filter(Entry::is_purgeable);
         entries.extend(purgeable.map(|entry| (entry, number)));
     }
     entries.sort_unstable();
@@ -171,6 +218,6 @@ pub(in crate::disk) fn purge_oldest(trashes: &[Arc<TrashLedger>], bytes: u64) {
         chosen[number].push(entry);
     }
     for (trash, entries) in trashes.iter().zip(chosen) {
-        trash.remove(entries.into_iter());
+        trash.remove(entries.into_iter(), Purge::Early);
     }
 }

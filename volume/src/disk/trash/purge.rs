@@ -1,16 +1,15 @@
 //! The only place where anything in the trash is removed permanently.
 //!
 //! A deleted volume or shard stays a day, in case the deletion was a mistake. A torn tail stays a
-//! month, as evidence of what went wrong. When the disk needs the space they go earlier: shards,
-//! then deleted volumes, then torn tails older than a day, each kind oldest first. Files that dulse
-//! did not name are never removed.
+//! month, as evidence of what went wrong. A saved file or a gap stays for `--keep-deleted`. When the disk
+//! needs the space they go earlier: shards, then deleted volumes, then saved files, then torn tails older
+//! than a day, each kind oldest first. Files that dulse did not name are never removed.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use dulse_shared::id::VolumeId;
+use dulse_shared::{id::VolumeId, protocol::erase::TrashKind};
 
-use super::{SHARD, TORN, Trash, TrashFileName};
-use crate::disk::VolumeName;
+use super::{GAP, SAVED, SHARD, TORN, Trash, TrashFileName};
 
 /// How long a deleted volume is kept while there is free space.
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
@@ -19,27 +18,34 @@ const KEEP_EVIDENCE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// How long torn tails are kept even when space is low, because they may hold data that is needed.
 const KEEP_EVIDENCE_WHEN_LOW: Duration = Duration::from_secs(24 * 3600);
 
-/// Files in the trash that are purged together: a shard, the files of one deleted volume, or a torn
-/// tail. Entries sort in purge order.
+/// Files in the trash that are purged together: those of one deleted volume, or any other one
+/// alone. Entries sort in purge order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Entry {
-    pub(super) kind: EntryKind,
+    pub(super) kind: TrashKind,
     since_ns: u64,
     pub(super) names: Vec<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum EntryKind {
-    Shard,
-    Volume,
-    Evidence,
+/// Why entries are removed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purge {
+    Due,
+    /// Before their time, so that a saved file leaves a gap.
+    Early,
 }
 
 impl Trash {
     /// Removes the entries that have expired at `now_ns`, and while `is_low` reports a lack of
     /// space, the oldest ones that may go early. Returns the names of the removed files.
-    pub fn purge(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> io::Result<Vec<String>> {
-        self.remove(self.entries()?.into_iter().filter(|entry| entry.is_due(now_ns, is_low)))
+    pub fn purge(
+        &self,
+        now_ns: u64,
+        keep_deleted: Duration,
+        is_low: &mut dyn FnMut() -> bool,
+    ) -> io::Result<Vec<String>> {
+        let entries = self.entries()?.into_iter();
+        self.remove(entries.filter(|entry| entry.is_due(now_ns, keep_deleted, is_low)), Purge::Due)
     }
 
     pub(super) fn entries(&self) -> io::Result<Vec<Entry>> {
@@ -50,9 +56,11 @@ impl Trash {
                 continue;
             };
             let kind = match kind {
-                SHARD => EntryKind::Shard,
-                TORN => EntryKind::Evidence,
-                _ => EntryKind::Volume,
+                SHARD => TrashKind::Shard,
+                TORN => TrashKind::Torn,
+                SAVED => TrashKind::Saved,
+                GAP => TrashKind::Gap,
+                _ => TrashKind::Replica,
             };
             grouped.entry((kind, since_ns, what)).or_default().push(name.clone());
         }
@@ -61,11 +69,22 @@ impl Trash {
     }
 
     /// Durably removes the entries, and returns the names of their files.
-    pub(super) fn remove(&self, entries: impl Iterator<Item = Entry>) -> io::Result<Vec<String>> {
+    pub(super) fn remove(
+        &self,
+        entries: impl Iterator<Item = Entry>,
+        purge: Purge,
+    ) -> io::Result<Vec<String>> {
         let mut removed = Vec::new();
-        for name in entries.flat_map(|entry| entry.names) {
-            self.disk.remove(&self.path.join(&name))?;
-            removed.push(name);
+        for entry in entries {
+            let leaves_gap = entry.kind == TrashKind::Saved && purge == Purge::Early;
+            let gap_of = entry.volume().filter(|_| leaves_gap);
+            for name in entry.names {
+                match gap_of {
+                    Some(volume) => self.replace_by_gap(&name, volume)?,
+                    None => self.disk.remove(&self.path.join(&name))?,
+                }
+                removed.push(name);
+            }
         }
         if !removed.is_empty() {
             self.disk.sync_dir(&self.path)?;
@@ -75,24 +94,28 @@ impl Trash {
 }
 
 impl Entry {
-    /// The volume of a replica or a truncated tail.
     pub(super) fn volume(&self) -> Option<VolumeId> {
-        if self.kind == EntryKind::Shard {
-            return None;
-        }
-        let stem = TrashFileName::parse(self.names.first()?)?.what;
-        VolumeName::parse_dat(&format!("{stem}.dat")).map(|name| name.id)
+        TrashFileName::parse(self.names.first()?)?.volume()
+    }
+
+    /// Whether the entry counts as available space, and so goes when a write needs that.
+    pub(super) fn is_purgeable(&self) -> bool {
+        self.kind <= TrashKind::Saved
     }
 
     /// Whether the entry should be purged at `now_ns`. One with a timestamp in the future counts as
     /// new: the clock was wrong then, or is now.
-    pub(super) fn is_due(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> bool {
+    pub(super) fn is_due(
+        &self,
+        now_ns: u64,
+        keep_deleted: Duration,
+        is_low: &mut dyn FnMut() -> bool,
+    ) -> bool {
         let age = Duration::from_nanos(now_ns.saturating_sub(self.since_ns));
         match self.kind {
-            EntryKind::Shard | EntryKind::Volume => age >= KEEP_VOLUME || is_low(),
-            EntryKind::Evidence => {
-                age >= KEEP_EVIDENCE || (age >= KEEP_EVIDENCE_WHEN_LOW && is_low())
-            }
+            TrashKind::Shard | TrashKind::Replica => age >= KEEP_VOLUME || is_low(),
+            TrashKind::Saved | TrashKind::Gap => age >= keep_deleted,
+            TrashKind::Torn => age >= KEEP_EVIDENCE || (age >= KEEP_EVIDENCE_WHEN_LOW && is_low()),
         }
     }
 }
@@ -144,7 +167,7 @@ mod tests {
             kept("9", 900, "torn"),
         ];
         let (_, trash) = trash(&[stay.as_slice(), &go].concat());
-        let mut removed = trash.purge(NOW_NS, &mut || false).unwrap();
+        let mut removed = trash.purge(NOW_NS, Duration::ZERO, &mut || false).unwrap();
         let mut go = go.to_vec();
         let mut stay = stay.to_vec();
         // A torn end of the same volume and moment is evidence all the same.
@@ -154,7 +177,7 @@ mod tests {
         removed.sort();
         stay.sort();
         assert_eq!((removed, left(&trash)), (go, stay));
-        assert!(trash.purge(NOW_NS, &mut || false).unwrap().is_empty());
+        assert!(trash.purge(NOW_NS, Duration::ZERO, &mut || false).unwrap().is_empty());
     }
 
     #[test]
@@ -169,10 +192,10 @@ mod tests {
         let (disk, trash) = trash(&names);
         disk.limit_free_bytes(50);
         let mut is_low = || disk.room(Path::new(DIR)).unwrap().free_bytes < 250;
-        let removed = trash.purge(NOW_NS, &mut is_low).unwrap();
+        let removed = trash.purge(NOW_NS, Duration::ZERO, &mut is_low).unwrap();
         assert_eq!(removed, names[..2], "both files of the oldest");
         disk.limit_free_bytes(0);
-        let removed = trash.purge(NOW_NS, &mut || true).unwrap();
+        let removed = trash.purge(NOW_NS, Duration::ZERO, &mut || true).unwrap();
         assert_eq!(removed, [names[2].clone(), names[4].clone()]);
         assert_eq!(left(&trash), [names[3].clone()], "young evidence stays");
     }
@@ -189,9 +212,9 @@ mod tests {
         let (disk, trash) = trash(&names);
         disk.limit_free_bytes(0);
         let mut is_low = || disk.room(Path::new(DIR)).unwrap().free_bytes < 250;
-        let removed = trash.purge(NOW_NS, &mut is_low).unwrap();
+        let removed = trash.purge(NOW_NS, Duration::ZERO, &mut is_low).unwrap();
         assert_eq!(removed, names[..3], "the volume, then the oldest, and no more than it needs");
-        let removed = trash.purge(NOW_NS, &mut || true).unwrap();
+        let removed = trash.purge(NOW_NS, Duration::ZERO, &mut || true).unwrap();
         assert_eq!(removed, [names[3].clone()]);
         assert_eq!(left(&trash), [names[4].clone()], "a day it stays in any case");
     }
@@ -199,6 +222,6 @@ mod tests {
     #[test]
     fn a_file_with_a_future_timestamp_is_not_purged() {
         let (_, trash) = trash(&[super::super::kept_name("7", NOW_NS + HOUR_NS, "dat")]);
-        assert!(trash.purge(NOW_NS, &mut || false).unwrap().is_empty());
+        assert!(trash.purge(NOW_NS, Duration::ZERO, &mut || false).unwrap().is_empty());
     }
 }

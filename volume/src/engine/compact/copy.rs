@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::id::LogIndex;
+use dulse_shared::id::{LogIndex, Ts};
 
 use super::{error::CompactionError, expired::EXPIRED_AT_ONCE, marker::remove_marker};
 use crate::{
@@ -198,11 +198,32 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
-    /// Starts the log at the new file's current end. Records from `own_from` on were written by
-    /// dulse.
-    pub(super) fn begin_log(&mut self, own_from: u64) {
-        (self.own_from, self.log.offset) = (Some(own_from), self.len);
+    /// Copies the live needles from the offset `from` on that are newer than `stamp`, and starts the log
+    /// after them. The new file's records from `own_from` on were written by dulse.
+    pub(super) fn copy_newer(
+        &mut self,
+        mut from: u64,
+        stamp: Ts,
+        own_from: u64,
+    ) -> Result<(), CompactionError> {
+        self.own_from = Some(own_from);
         self.round = RoundDigest { from: self.len, ..RoundDigest::default() };
+        let dat = self.source.dat.clone();
+        let mut scanner = self.scanner(&*dat, 0..self.copied_to);
+        while from < self.copied_to {
+            let live = live_entries(self.volume, self.source.revision, from..self.copied_to);
+            let (entries, end) = live.ok_or(CompactionError::Busy)?;
+            for entry in entries {
+                let record = self.read_live(&mut scanner, entry)?;
+                if record.ts > stamp {
+                    self.choose(&record, RowSize::Live(record.size))?;
+                }
+            }
+            from = end;
+        }
+        self.end_round(&mut |_| true)?;
+        self.log.offset = self.len;
+        Ok(())
     }
 
     fn read_live(

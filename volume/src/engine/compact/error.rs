@@ -29,6 +29,9 @@ pub enum CompactionError {
         needed: u64,
         free: u64,
     },
+    /// The deleted files could not be saved, and the compaction can wait.
+    #[error("the vacuum is postponed, because the volume's deleted files cannot be saved: {0}")]
+    Postponed(String),
     /// The compaction was cancelled.
     #[error("the vacuum was cancelled before it finished")]
     Stopped,

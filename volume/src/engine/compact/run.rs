@@ -14,7 +14,11 @@ use dulse_shared::{
     wire::{Condition, Conversion},
 };
 
-use super::{copy::Copy, error::CompactionError};
+use super::{
+    copy::Copy,
+    error::CompactionError,
+    keep::{Keeper, Saving},
+};
 use crate::{
     disk::Claim,
     engine::{
@@ -56,7 +60,7 @@ impl Volume {
         self: &Arc<Self>,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<Compacted, CompactionError> {
-        rewrite(self, Output::Compacted, pace)
+        rewrite(self, Output::Compacted, Saving::IfPossible, pace)
     }
 }
 
@@ -115,23 +119,25 @@ pub(crate) fn convert(
     output: Output<'_>,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<(), CompactionError> {
-    rewrite(volume, output, pace).map(drop)
+    rewrite(volume, output, Saving::IfPossible, pace).map(drop)
 }
 
-fn rewrite(
+pub(crate) fn rewrite(
     volume: &Arc<Volume>,
     output: Output<'_>,
+    saving: Saving,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
     output.check(volume, &volume.log())?;
     let claim = claim_space(volume, output)?;
+    let mut keeper = Keeper::new(volume, saving)?;
     // Stop if the files are displaced, because their restore waits for the compaction lock.
     let pace = &mut |bytes| !is_displaced(volume) && pace(bytes);
-    let compacted = copy_and_swap(volume, output, &claim, pace);
+    let compacted = copy_and_swap(volume, output, &claim, &mut keeper, pace);
     match &compacted {
         Err(error) => {
-            abort(volume);
+            abort(volume, keeper);
             let damaged =
                 if let CompactionError::Damaged { key, .. } = error { Some(*key) } else { None };
             volume.ask_to_mend(damaged);
@@ -176,6 +182,7 @@ fn copy_and_swap(
     volume: &Arc<Volume>,
     output: Output<'_>,
     claim: &Claim,
+    keeper: &mut Keeper<'_>,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let before_bytes = volume.published().end;
@@ -184,6 +191,7 @@ fn copy_and_swap(
         Output::Compacted | Output::Decoded => copy.copy_live(pace)?,
         Output::Stub(base) => copy.take_base(base)?,
     }
+    keeper.keep(copy.copied_to, pace)?;
     let mut rounds = 0;
     // Loop, because `announce` takes several syncs, during which much may be written.
     let (mut log, stopped_at) = loop {
@@ -215,7 +223,7 @@ fn announce(volume: &Volume, copy: &Copy<'_>) -> Result<(), CompactionError> {
 }
 
 /// Removes the new files, unless the volume has failed and recovery may need them.
-fn abort(volume: &Volume) {
+fn abort(volume: &Volume, keeper: Keeper<'_>) {
     let mut log = volume.log();
     if volume.condition() == Condition::Failed {
         return;
@@ -227,6 +235,8 @@ fn abort(volume: &Volume) {
         // A file that stays is removed by the next start, or overwritten.
         drop(disk.remove(&path));
     }
+    drop(log);
+    keeper.undo();
 }
 
 /// Copies newly committed records in rounds until little is left, or fails after `MAX_ROUNDS`.

@@ -87,7 +87,15 @@ pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> 
         let copy = BufferedRecords::new(found.offset, [record]);
         require_record(&copy, bad.key, &found, volume.version())?;
         log.repaired_records += 1;
-        let unwritten = write_copy(&*found.dat, &copy, found.offset..found.offset + record.len())?;
+        // Sectors lie in the stored file, whose offsets differ in a stub.
+        let (stored, offset) = match found.dat.stub() {
+            Some(stub) if !stub.is_in_base(found.offset) => {
+                (stub.stored_file(), stub.stored_offset(found.offset))
+            }
+            _ => (&found.dat, found.offset),
+        };
+        let copy = BufferedRecords::new(offset, [record]);
+        let unwritten = write_copy(&**stored, &copy, offset..offset + record.len())?;
         log.sector_copies.extend(unwritten);
         found.dat.sync_data().inspect_err(|error| {
             volume.fail("syncing the volume file", error);

@@ -18,7 +18,10 @@ use super::{
     write::{PutCondition, Write, WriteError, Written},
 };
 use crate::{
-    engine::{moving::is_handing_over, space::are_uploads_paused, verified::Place, volume::Volume},
+    engine::{
+        base::is_converting, moving::is_handing_over, space::are_uploads_paused, verified::Place,
+        volume::Volume,
+    },
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
         stamp_after,
@@ -81,7 +84,11 @@ impl Batch {
         required: Option<PutCondition>,
     ) -> Result<Written, WriteError> {
         // A coded volume refuses even uploads that began earlier: the shards would lack them.
-        if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
+        let is_restore = matches!(required, Some(PutCondition::Restore { .. }));
+        if log.config.coding.is_some()
+            && matches!(write, Write::Put(_))
+            && (!is_restore || is_converting(&log.config))
+        {
             return Err(volume.refusal(Condition::Full).into());
         }
         take_space(volume, condition, &write)?;
@@ -93,7 +100,8 @@ impl Batch {
         self.waits[index] = existing.is_some_and(|existing| !existing.is_committed);
         let appended = log.replica.log().end.after(self.records.len() as u64);
         let uncommitted = appended.0.saturating_sub(log.replica.committed().0);
-        let ts = stamp_after(Ts::next(wall_ns_for(volume, &write), log.last_ts), uncommitted);
+        let ts =
+            stamp_after(Ts::next(wall_ns_for(volume, &write, existing), log.last_ts), uncommitted);
         let (bytes, size, cookie, written) = match write {
             Write::Put(needle) => {
                 if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
@@ -103,6 +111,7 @@ impl Batch {
                     (Some(PutCondition::Absent), Some(_)) => return Err(WriteError::Exists),
                     (Some(PutCondition::Restore { seen }), _) => {
                         check_restore(volume, key, existing, seen)?;
+                        self.check_offsets_remain(volume, needle.record_len()?)?;
                     }
                     // Otherwise clients' overwrites could grow a full volume without limit.
                     (None, Some(existing))
@@ -130,6 +139,20 @@ impl Batch {
         self.newest.insert(key, ExistingVersion::of(&new));
         self.records.push(AcceptedWrite { new, bytes });
         Ok(written)
+    }
+
+    /// Fails unless every live needle can still be deleted after a record of `len` bytes. Restores may go
+    /// far past the size limit.
+    fn check_offsets_remain(&self, volume: &Volume, len: u64) -> Result<(), WriteError> {
+        let published = volume.published();
+        let uncommitted = (published.newer.len() + self.records.len()) as u64;
+        let tombstone_bytes =
+            (published.counters.live_needles + uncommitted + 1) * TOMBSTONE_LEN as u64;
+        let offset = Offset::from_bytes(self.end);
+        match offset.and_then(|offset| volume.width.end_of(offset, len + tombstone_bytes)) {
+            Some(_) => Ok(()),
+            None => Err(WriteError::NoOffsets(volume.id())),
+        }
     }
 
     /// Assigns the next file offset to a record. A volume counts as full long before its index runs
@@ -164,13 +187,14 @@ fn is_corrupt(volume: &Volume, key: NeedleKey, existing: ExistingVersion) -> boo
         && volume.locate(key).is_some_and(|live| volume.scrubbed.has_bad_needle_at(live.place()))
 }
 
-/// The time with which to stamp a write. A needle's TTL runs from it.
-fn wall_ns_for(volume: &Volume, write: &Write) -> u64 {
+/// The time with which to stamp a write. A needle's TTL runs from it, and so does the time for which a
+/// deleted or overwritten version is kept. A slow clock must shorten neither.
+fn wall_ns_for(volume: &Volume, write: &Write, existing: Option<ExistingVersion>) -> u64 {
     match write {
-        Write::Put(needle) if needle.meta.ttl.duration().is_some() => {
-            volume.shared.clock_trust.ttl_start_ns()
+        Write::Put(needle) if needle.meta.ttl.duration().is_none() && existing.is_none() => {
+            volume.clock().wall_ns()
         }
-        _ => volume.clock().wall_ns(),
+        _ => volume.shared.clock_trust.ttl_start_ns(),
     }
 }
 

@@ -72,7 +72,7 @@ impl Write {
 pub(crate) enum PutCondition {
     /// The key has no record and no tombstone. Otherwise the put fails with [`WriteError::Exists`].
     Absent,
-    /// The needle is still as a restore from a backup saw it. Otherwise the put fails with
+    /// The needle is still as a restore saw it. Otherwise the put fails with
     /// [`WriteError::NotFound`]. A full volume accepts such a put.
     Restore {
         /// The place of the needle's live record, or `None` if it had none.
@@ -104,6 +104,12 @@ pub enum WriteError {
     /// The volume's condition does not allow this write.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// A restored needle would leave too few offsets for deletes.
+    #[error(
+        "volume {0} has reached the maximum size of a volume file: run `dulse volume vacuum --volume \
+         {0} --garbage-threshold 0`, and try again"
+    )]
+    NoOffsets(VolumeId),
     /// The needle exceeds a limit of the file format.
     #[error(transparent)]
     Invalid(#[from] EncodeError),

@@ -32,9 +32,14 @@ fn shards_to_verify(volume: &Volume, stub: &Stub) -> Option<BaseReader> {
     stub.base().ok().filter(|_| is_first)
 }
 
-pub(super) fn scrub_coded(volume: &Volume, stub: &Stub, pace: &Pace<'_>) -> ScrubEnd {
-    let mut scrub =
-        CodedScrub { volume, stub, findings: ScrubFindings::default(), corrupt: BTreeSet::new() };
+/// Adds to the `findings` about the stub's own records.
+pub(super) fn scrub_coded(
+    volume: &Volume,
+    stub: &Stub,
+    findings: ScrubFindings,
+    pace: &Pace<'_>,
+) -> ScrubEnd {
+    let mut scrub = CodedScrub { volume, stub, findings, corrupt: BTreeSet::new() };
     if let Err(error) = stub.verify_rows() {
         let dir = volume.dir().path().display();
         scrub.found(format!("{error} in {dir}; it is rewritten from the shards"));
@@ -115,7 +120,7 @@ impl CodedScrub<'_> {
             let offset = row.offset.as_bytes();
             let next = lost.get(lost.partition_point(|range| range.end <= offset));
             if next.is_some_and(|range| range.start < row.end())
-                && self.volume.locate(key).is_some()
+                && self.volume.locate(key).is_some_and(|live| live.offset == offset)
             {
                 let fid = Fid { volume: self.volume.id(), key, cookie: row.cookie }.to_string();
                 let reason = "a page of it is corrupt or unreachable in too many shards".to_owned();

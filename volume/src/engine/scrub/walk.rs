@@ -56,9 +56,9 @@ impl Volume {
         let subject = ScrubbedFile::of(self);
         self.scrubbed.keep_revision(subject.revision);
         self.published().stored_file().retry_bad_sectors(0..u64::MAX);
-        let end = match subject.dat.stub() {
-            Some(stub) => scrub_coded(self, stub, pace),
-            None => subject.scrub(self, pace),
+        let end = match (subject.scrub(self, pace), subject.dat.stub()) {
+            (ScrubEnd::Complete(findings), Some(stub)) => scrub_coded(self, stub, findings, pace),
+            (end, _) => end,
         };
         let ScrubEnd::Complete(mut findings) = end else { return end };
         self.log().probe_files(self);
@@ -171,7 +171,8 @@ impl ScrubbedFile {
 
 impl ScrubPass<'_> {
     fn all(&mut self) -> Result<(), ScrubHalt> {
-        let mut from = 0;
+        // The holders of the shards verify the base of a stub.
+        let mut from = self.subject.dat.stub().map_or(0, |stub| stub.descriptor().records_end);
         while from < self.subject.end {
             let range = from..self.subject.end;
             let live = live_entries(self.volume, self.subject.revision, range);

@@ -49,16 +49,16 @@ pub fn repair_sectors(volume: &Volume) -> io::Result<()> {
     if sectors.is_empty() {
         return Ok(());
     }
-    // The live records of a stub lie in its shards.
-    let local = if file.dat.stub().is_some() { &[][..] } else { &sectors };
+    let ranges = sectors.iter().map(|sector| file.in_volume(sector));
+    let ranges: Vec<_> = ranges.filter(|range| !range.is_empty()).collect();
     let revision = file.superblock.compaction_revision;
-    let Some(live) = live_entries_touching(volume, revision, local) else { return Ok(()) };
+    let Some(live) = live_entries_touching(volume, revision, &ranges) else { return Ok(()) };
     for entry in &live {
         file.mark_corrupt(entry);
     }
     let with_records = sectors.iter().map(|sector| {
         let first = live.partition_point(|entry| file.range_of(entry).end <= sector.start);
-        let end = live.partition_point(|entry| entry.offset < sector.end);
+        let end = live.partition_point(|entry| file.range_of(entry).start < sector.end);
         (sector, live.get(first..end).unwrap_or_default())
     });
     let repairable: Vec<_> = with_records
@@ -90,8 +90,16 @@ impl<'a> WornFile<'a> {
         self.dat.stub().map_or(offset, |stub| stub.stored_offset(offset))
     }
 
+    /// The offsets of the records in a `sector` of the stored file. A stub has only its own there.
+    fn in_volume(&self, sector: &Range<u64>) -> Range<u64> {
+        let Some(stub) = self.dat.stub() else { return sector.clone() };
+        stub.volume_offset(sector.start)..stub.volume_offset(sector.end)
+    }
+
+    /// Where a record lies in the stored file.
     fn range_of(&self, entry: &LiveEntry) -> Range<u64> {
-        entry.offset..entry.offset + record_len(entry.size, self.superblock.version)
+        let start = self.stored_offset(entry.offset);
+        start..start + record_len(entry.size, self.superblock.version)
     }
 
     fn place_of(&self, entry: &LiveEntry) -> Place {
@@ -157,7 +165,7 @@ impl<'a> WornFile<'a> {
             return None;
         }
         let copy = |entry: &LiveEntry| {
-            let offset = entry.offset.max(sector.start);
+            let offset = self.range_of(entry).start.max(sector.start);
             Some((offset, log.sector_copies.get(&offset)?.as_slice()))
         };
         live.iter().filter(|entry| self.is_live(entry)).map(copy).collect()

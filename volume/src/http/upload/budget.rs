@@ -9,13 +9,16 @@ use std::{
     time::Duration,
 };
 
+use axum::http::request::Parts;
 use dulse_shared::{
     memory::Pool,
     net::{
         body_budget::{Account, BodyBudget, Charge, too_many_uploads},
         incoming::{PATIENCE, too_large},
+        upload_link::UploadLink,
     },
-    wire::Problem,
+    size::ByteSize,
+    wire::{Code, Problem},
 };
 use tokio::sync::Semaphore;
 
@@ -59,11 +62,38 @@ impl Pools {
     }
 }
 
+/// The maximum size of one upload's data.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SizeLimit {
+    OfNeedle(u64),
+    OfLink(u64),
+}
+
+impl SizeLimit {
+    pub(super) fn bytes(self) -> u64 {
+        let (Self::OfNeedle(bytes) | Self::OfLink(bytes)) = self;
+        bytes
+    }
+
+    pub(super) fn exceeded(self) -> Problem {
+        match self {
+            Self::OfNeedle(bytes) => too_large(bytes),
+            Self::OfLink(bytes) => {
+                let text = format!(
+                    "the upload exceeds this link's limit of {}; nothing was stored",
+                    ByteSize(bytes)
+                );
+                Problem::new(Code::TooLarge, text)
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(in crate::http) struct UploadBudget {
     pools: Arc<Pools>,
     /// The maximum size of a needle's data, in bytes.
-    pub(super) max_needle_bytes: u64,
+    max_needle_bytes: u64,
     /// How far a sender may fall behind the minimum upload speed.
     pub(super) patience: Duration,
 }
@@ -81,18 +111,28 @@ impl UploadBudget {
         Self { pools, ..Self::new(max_needle_bytes) }
     }
 
+    pub(super) fn limit_for(&self, request: &Parts) -> SizeLimit {
+        match request.extensions.get::<UploadLink>() {
+            Some(link) => {
+                SizeLimit::OfLink(link.max_bytes.unwrap_or(u64::MAX).min(self.max_needle_bytes))
+            }
+            None => SizeLimit::OfNeedle(self.max_needle_bytes),
+        }
+    }
+
     /// Starts accounting for a body of `len` bytes, or of unknown length. A large one is spooled in
     /// `dir`.
     pub(super) async fn admit<'a>(
         &'a self,
         len: Option<u64>,
+        limit: SizeLimit,
         dir: &'a DataDir,
     ) -> Result<Reservation<'a>, Problem> {
         if let Some(len) = len.filter(|len| *len > SPOOLED_ABOVE_BYTES) {
             spooler::check_space(dir, len).await?;
         }
         let account = self.pools.small.account();
-        Ok(Reservation { budget: self, dir, len, account, is_large: false })
+        Ok(Reservation { budget: self, dir, len, limit, account, is_large: false })
     }
 
     /// The free part of the budget for small uploads, in KiB.
@@ -109,6 +149,7 @@ pub(in crate::http) struct Reservation<'a> {
     dir: &'a DataDir,
     /// The body's declared length, if it has one.
     len: Option<u64>,
+    limit: SizeLimit,
     account: Account<'a>,
     /// Whether the upload is charged to the budget for large uploads.
     is_large: bool,
@@ -134,12 +175,12 @@ impl<'a> Reservation<'a> {
         self.account.wait(next)
     }
 
-    /// Grows the reservation to `bytes` in total, unless that exceeds the needle size limit. It is
+    /// Grows the reservation to `bytes` in total, unless that exceeds the size limit. It is
     /// called before each chunk is kept.
     pub(super) async fn grow_to(&mut self, bytes: u64) -> Result<(), Problem> {
         let budget = self.budget;
-        if bytes > budget.max_needle_bytes {
-            return Err(too_large(budget.max_needle_bytes));
+        if bytes > self.limit.bytes() {
+            return Err(self.limit.exceeded());
         }
         self.account.note_received(bytes);
         let small_bytes = large_above_bytes(self.len);
@@ -192,7 +233,8 @@ mod tests {
         len: Option<u64>,
         bytes: u64,
     ) -> Result<Reservation<'a>, Problem> {
-        let mut growing = budget.admit(len, dir).await?;
+        let mut growing =
+            budget.admit(len, SizeLimit::OfNeedle(budget.max_needle_bytes), dir).await?;
         growing.grow_to(bytes).await?;
         Ok(growing)
     }

@@ -5,12 +5,12 @@
 use axum::http::{HeaderMap, request::Parts};
 use dulse_shared::{
     form::{FileEvent, FileInfo, FileReader, FormFields},
-    net::incoming::{Incoming, Pace, max_body_bytes, too_large},
+    net::incoming::{Incoming, Pace, max_body_bytes},
     wire::{Problem, SUBMIT_QUERY},
 };
 
 use super::{
-    budget::{Reservation, UploadBudget},
+    budget::{Reservation, SizeLimit, UploadBudget},
     receive::Upload,
 };
 use crate::{disk::DataDir, format::DataLen, replication::SendAhead};
@@ -24,16 +24,17 @@ pub(super) async fn receive<'a>(
 ) -> Result<(Upload, Reservation<'a>), Problem> {
     let reader = FileReader::new(&request.headers, fields_of(request))?;
     let expected = body.announced_len();
-    if expected.is_some_and(|len| len > max_body_bytes(budget.max_needle_bytes)) {
-        return Err(too_large(budget.max_needle_bytes));
+    let limit = budget.limit_for(request);
+    if expected.is_some_and(|len| len > max_body_bytes(limit.bytes())) {
+        return Err(limit.exceeded());
     }
     let mut form = Form {
         body,
         reader,
         received_bytes: 0,
         pace: Pace::with_patience(budget.patience),
-        budget,
-        reservation: budget.admit(expected, dir).await?,
+        limit,
+        reservation: budget.admit(expected, limit, dir).await?,
     };
 
     let mut part = HeaderMap::new();
@@ -76,7 +77,7 @@ struct Form<'a, 'b> {
     reader: FileReader,
     received_bytes: u64,
     pace: Pace,
-    budget: &'a UploadBudget,
+    limit: SizeLimit,
     reservation: Reservation<'a>,
 }
 
@@ -91,8 +92,8 @@ impl Form<'_, '_> {
                 return self.reader.finish().map(|()| None);
             };
             self.received_bytes += piece.len() as u64;
-            if self.received_bytes > max_body_bytes(self.budget.max_needle_bytes) {
-                return Err(too_large(self.budget.max_needle_bytes));
+            if self.received_bytes > max_body_bytes(self.limit.bytes()) {
+                return Err(self.limit.exceeded());
             }
             self.reader.push(&piece);
         }

@@ -3,10 +3,10 @@
 //! Its bytes are stored unchanged, whatever their declared type. The needle size limit applies from
 //! the first byte, also to bodies of unknown length.
 
-use axum::http::HeaderMap;
+use axum::http::request::Parts;
 use dulse_shared::{
     form::FileInfo,
-    net::incoming::{Incoming, Pace, too_large},
+    net::incoming::{Incoming, Pace},
     protocol::body_custody::BodyCustody,
     wire::Problem,
 };
@@ -21,21 +21,22 @@ use crate::{disk::DataDir, replication::SendAhead};
 /// from `base`.
 pub(super) async fn receive<'a>(
     budget: &'a UploadBudget,
-    request: &HeaderMap,
+    request: &Parts,
     body: &mut Incoming,
-    custody: Option<&BodyCustody>,
     base: &str,
     dir: &'a DataDir,
     ahead: &mut SendAhead,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
-    let info = FileInfo::of_body(request, base)?;
+    let info = FileInfo::of_body(&request.headers, base)?;
     let expected = body.announced_len();
-    if expected.is_some_and(|len| len > budget.max_needle_bytes) {
-        return Err(too_large(budget.max_needle_bytes));
+    let limit = budget.limit_for(request);
+    if expected.is_some_and(|len| len > limit.bytes()) {
+        return Err(limit.exceeded());
     }
-    let mut reservation = budget.admit(expected, dir).await?;
+    let mut reservation = budget.admit(expected, limit, dir).await?;
     ahead.begin();
-    let mut collector = reservation.collector().with_custody(custody);
+    let mut collector =
+        reservation.collector().with_custody(request.extensions.get::<BodyCustody>());
     let mut pace = Pace::with_patience(budget.patience);
     while let Some(chunk) = reservation.wait(pace.next_chunk(body)).await? {
         reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
@@ -74,16 +75,10 @@ mod tests {
             .collect();
         let (_, dir) = test_dir();
         let mut body = Incoming::new(&request, body);
-        let received = receive(
-            &budget,
-            &request,
-            &mut body,
-            None,
-            "3,01637037d6",
-            &dir,
-            &mut Default::default(),
-        )
-        .await;
+        let (mut head, ()) = axum::http::Request::new(()).into_parts();
+        head.headers = request;
+        let received =
+            receive(&budget, &head, &mut body, "3,01637037d6", &dir, &mut Default::default()).await;
         received.map(|(upload, _)| upload)
     }
 
@@ -99,12 +94,11 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(30)).await;
             Ok::<_, std::io::Error>(piece)
         });
-        let mut body = Incoming::new(&HeaderMap::new(), Body::from_stream(drops));
-        let none = HeaderMap::new();
+        let mut body = Incoming::new(&Default::default(), Body::from_stream(drops));
+        let (none, ()) = axum::http::Request::new(()).into_parts();
         let refused = {
             let ahead = &mut SendAhead::default();
-            let receiving =
-                std::pin::pin!(receive(&budget, &none, &mut body, None, "x", &dir, ahead));
+            let receiving = std::pin::pin!(receive(&budget, &none, &mut body, "x", &dir, ahead));
             let (_, refused) = tokio::join!(
                 async {
                     tokio::time::sleep(patience / 2).await;

@@ -42,6 +42,6 @@ pub(in crate::http) async fn receive<'a>(
         // Boxed, or the future of every raw upload would be as large.
         Box::pin(multipart::receive(budget, parts, body, dir, ahead)).await
     } else {
-        raw::receive(budget, &parts.headers, body, parts.extensions.get(), base, dir, ahead).await
+        raw::receive(budget, parts, body, base, dir, ahead).await
     }
 }

@@ -4,6 +4,7 @@ use std::sync::{
     LazyLock, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
+use std::time::Duration;
 
 use dulse_shared::{
     clock::BootTime,
@@ -15,6 +16,8 @@ use dulse_shared::{
 pub struct AccessBoard {
     trusted_clients: OnceLock<TrustedClients>,
     admits_all_local_users: AtomicBool,
+    /// This master's `--keep-deleted`.
+    pub(crate) keep_deleted: OnceLock<Duration>,
     pub(crate) refusals: Refusals,
     /// Whether this master has known a leader since its start. Until then its state, and so its
     /// feature level, may be outdated.

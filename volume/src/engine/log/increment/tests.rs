@@ -23,6 +23,7 @@ use crate::{
         log::{Outbox, Write},
         metrics::EngineMetrics,
         open::Opener,
+        retention::Retention,
         volume::Shared,
         wear::verify_index,
     },
@@ -54,6 +55,7 @@ impl Source {
             metrics: EngineMetrics::register(&Metrics::default()),
             outbox: Outbox::new().0,
             lease: Lease::default(),
+            retention: Retention::default(),
         };
         let config = VolumeConfig {
             id: VolumeId::new(1).unwrap(),

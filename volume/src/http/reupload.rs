@@ -1,38 +1,52 @@
-//! The PUT that stores a backup's needle again: its uploaded bytes, and its metadata as headers and parameters.
+//! The PUT that stores a needle again: its uploaded bytes, and its metadata as headers and parameters.
 
 use std::collections::BTreeMap;
 
 use axum::{
-    body::Body,
-    http::{HeaderMap, HeaderName, HeaderValue, header},
+    body::{Body, to_bytes},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    response::Response,
 };
-use dulse_shared::form::disposition;
-use dulse_volume::{
+use dulse_shared::{
+    form::disposition,
+    protocol::needle_restore::{self, RestoreMode},
+    wire::{Code, Problem, ProblemBody},
+};
+
+use crate::{
     format::NeedleMeta,
     io::reader::{Found, ReadError},
 };
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// The maximum size of an error's body, which is one message.
+const MAX_PROBLEM_BYTES: usize = 64 << 10;
 
 /// A request for a needle, without its method and its fid.
 #[derive(Default)]
-pub(crate) struct NeedleRequest {
-    pub(crate) query: String,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Body,
-    pub(crate) body_bytes: u64,
+pub struct NeedleRequest {
+    pub query: String,
+    pub headers: HeaderMap,
+    pub body: Body,
+    pub body_bytes: u64,
 }
 
 impl NeedleRequest {
     /// A request that addresses the needle itself, and not the chunks that it may list.
-    pub(crate) fn for_itself() -> Self {
+    pub fn for_itself() -> Self {
         Self { query: "cm=false".to_owned(), ..Self::default() }
+    }
+
+    /// Makes an upload a restore, on the condition `mode`.
+    #[must_use]
+    pub fn restoring(self, mode: RestoreMode) -> Self {
+        Self { query: format!("{}&{}={mode}", self.query, needle_restore::PARAMETER), ..self }
     }
 }
 
-/// Builds the upload request for a backup's needle. If the needle is corrupt, the body ends with an
+/// Builds the upload request for a stored needle. If the needle is corrupt, the body ends with an
 /// error, so no server stores it.
-pub(crate) async fn upload_of(needle: &Found) -> Result<NeedleRequest, ReadError> {
+pub async fn upload_of(needle: &Found) -> Result<NeedleRequest, ReadError> {
     let (start, body_bytes, body) = match needle {
         Found::Whole(whole) => {
             (whole.data.clone(), whole.data.len() as u64, Body::from(whole.data.clone()))
@@ -82,4 +96,24 @@ fn headers_of(meta: &NeedleMeta) -> HeaderMap {
         add(&format!("seaweed-{name}"), value.as_bytes());
     }
     headers
+}
+
+/// Returns a successful response, or else the error that it carries.
+pub async fn successful(response: Response) -> Result<Response, Problem> {
+    let status = response.status();
+    if status.is_success() {
+        return Ok(response);
+    }
+    // An error from this process is an extension, and has no body yet.
+    if let Some(problem) = response.extensions().get::<Problem>() {
+        return Err(problem.clone());
+    }
+    let body = to_bytes(response.into_body(), MAX_PROBLEM_BYTES).await;
+    Err(match body.as_deref().map(serde_json::from_slice::<ProblemBody>) {
+        Ok(Ok(problem)) => Problem::new(problem.code, problem.error),
+        Ok(Err(_)) if status == StatusCode::NOT_FOUND => {
+            Problem::new(Code::NotFound, "no such needle")
+        }
+        _ => Problem::new(Code::VolumeUnavailable, format!("a volume server returned {status}")),
+    })
 }

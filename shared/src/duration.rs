@@ -26,7 +26,7 @@ fn millis(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::size::ByteSize;
+    use crate::size::ByteSize;
     use rand::{random_range, seq::IndexedRandom};
 
     use super::*;

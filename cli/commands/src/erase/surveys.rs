@@ -1,0 +1,173 @@
+//! What the volume servers still hold of deleted files, and what of it may be erased.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use dulse_backup::directory::inventory;
+use dulse_client::{Client, HealthyServer};
+use dulse_shared::{
+    id::{Ts, VolumeId},
+    process::{Exit, failed},
+    protocol::erase::{Survey, SurveyRequest, SurveyedReplica, TrashEntry, TrashKind},
+    wire::GenerationId,
+};
+use futures_util::future::join_all;
+
+/// A survey reads the index of each volume that has garbage.
+const SURVEY_LIMIT: Duration = Duration::from_secs(30 * 60);
+
+pub(super) type Generations = BTreeSet<(VolumeId, GenerationId)>;
+
+pub(super) struct Surveys {
+    pub(super) responses: Vec<(HealthyServer, Survey)>,
+    silent: Vec<String>,
+    /// The volumes that the masters know.
+    volumes: BTreeSet<VolumeId>,
+    /// Those of them that may need their trash for a repair.
+    awaiting_repair: BTreeSet<VolumeId>,
+}
+
+impl Surveys {
+    /// Surveys all servers, for one volume or all. Deletes after the `first` survey do not count.
+    pub(super) async fn take(
+        client: &Client,
+        only: Option<VolumeId>,
+        first: Option<&Self>,
+    ) -> Result<Self, Exit> {
+        let volumes = inventory(client).await.map_err(failed)?.volumes;
+        let cutoffs = first.map(Self::newest_stamps).unwrap_or_default();
+        let ask = async |server: HealthyServer| {
+            let earlier = first
+                .iter()
+                .flat_map(|first| &first.responses)
+                .filter(|(it, _)| it.url == server.url);
+            let held = earlier.flat_map(|(_, survey)| &survey.replicas);
+            let cutoffs = held.map(|replica| (replica.volume, cutoffs[&replica.volume])).collect();
+            if !server.is_alive() {
+                return Err(format!("{} is not running", server.url));
+            }
+            let request = SurveyRequest { cutoffs };
+            match client
+                .peers()
+                .post(&server.cluster_url, SurveyRequest::ROUTE, &request, SURVEY_LIMIT)
+                .await
+            {
+                Ok(survey) => Ok((server, restricted(survey, only))),
+                Err(error) => Err(format!("{} has not responded: {error}", server.url)),
+            }
+        };
+        let mut surveys = Self {
+            responses: Vec::new(),
+            silent: Vec::new(),
+            volumes: volumes.iter().map(|spec| spec.id).collect(),
+            awaiting_repair: BTreeSet::new(),
+        };
+        for response in
+            join_all(client.health().await.map_err(failed)?.servers.into_iter().map(ask)).await
+        {
+            match response {
+                Ok(response) => surveys.responses.push(response),
+                Err(reason) => surveys.silent.push(reason),
+            }
+        }
+        let mut healthy = surveys.volumes_with(|replica| replica.is_in_service);
+        healthy = &healthy - &surveys.volumes_with(|replica| replica.may_need_repair);
+        surveys.awaiting_repair = &surveys.volumes - &healthy;
+        Ok(surveys)
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = &SurveyedReplica> {
+        self.responses.iter().flat_map(|(_, survey)| &survey.replicas)
+    }
+
+    fn volumes_with(&self, condition: impl Fn(&SurveyedReplica) -> bool) -> BTreeSet<VolumeId> {
+        self.replicas().filter(|replica| condition(replica)).map(|replica| replica.volume).collect()
+    }
+
+    fn newest_stamps(&self) -> BTreeMap<VolumeId, Ts> {
+        let mut stamps = BTreeMap::<VolumeId, Ts>::new();
+        for replica in self.replicas() {
+            let newest = stamps.entry(replica.volume).or_default();
+            *newest = replica.newest_stamp.max(*newest);
+        }
+        stamps
+    }
+
+    /// The volumes that a vacuum can clear of deleted files.
+    pub(super) fn to_vacuum(&self) -> BTreeSet<VolumeId> {
+        self.volumes_with(|replica| replica.has_garbage && replica.is_in_service)
+    }
+
+    pub(super) fn generations(&self) -> Generations {
+        self.responses.iter().flat_map(|(_, survey)| &survey.generations).copied().collect()
+    }
+
+    /// Those of the `old` shard generations that still exist, although no stub answers for their garbage.
+    pub(super) fn unretired(&self, old: &Generations) -> Generations {
+        let bases = self.replicas().filter_map(|replica| Some((replica.volume, replica.base?)));
+        &(old & &self.generations()) - &bases.collect()
+    }
+
+    /// Whether an entry of the trash may be the last copy of files that nobody has deleted one by one.
+    pub(super) fn needs_confirmation(&self, entry: &TrashEntry) -> bool {
+        let is_deleted_volume =
+            entry.kind != TrashKind::Saved && !self.volumes.contains(&entry.volume);
+        entry.kind == TrashKind::Torn || is_deleted_volume
+    }
+
+    pub(super) fn is_kept_for_repair(&self, entry: &TrashEntry) -> bool {
+        entry.kind != TrashKind::Saved && self.awaiting_repair.contains(&entry.volume)
+    }
+
+    /// Describes all that may hold files which were deleted before the first survey. `purged` is the
+    /// survey whose trash was to be emptied.
+    pub(super) fn remains(&self, old: &Generations, purged: &Self) -> Vec<String> {
+        let mut remains = self.silent.clone();
+        let entries = purged
+            .responses
+            .iter()
+            .flat_map(|(it, survey)| survey.trash.iter().map(|entry| (&it.url, &entry.path)));
+        let to_purge: BTreeSet<_> = entries.collect();
+        for (HealthyServer { url, .. }, survey) in &self.responses {
+            for SurveyedReplica { volume, has_garbage, is_in_service, .. } in &survey.replicas {
+                if !is_in_service {
+                    remains.push(format!(
+                        "{url}: volume {volume} was skipped, because it takes no deletes"
+                    ));
+                } else if *has_garbage {
+                    remains.push(format!("{url}: volume {volume} could not be vacuumed"));
+                }
+            }
+            remains.extend(survey.out_of_reach.iter().map(|(_, what)| format!("{url}: {what}")));
+            // A new saved file has only later deletes, but any other new entry may be old.
+            let is_old = |entry: &&TrashEntry| {
+                entry.kind != TrashKind::Saved || to_purge.contains(&(url, &entry.path))
+            };
+            remains.extend(survey.trash.iter().filter(is_old).map(|entry| {
+                let why = if self.is_kept_for_repair(entry) {
+                    ", because its volume awaits repair"
+                } else {
+                    ""
+                };
+                format!("{url}: {} is still in the trash{why}", entry.path)
+            }));
+        }
+        let unretired = self.unretired(old).into_iter();
+        remains.extend(
+            unretired.map(|(id, _)| format!("old shards of volume {id} are not retired yet")),
+        );
+        remains
+    }
+}
+
+fn restricted(mut survey: Survey, only: Option<VolumeId>) -> Survey {
+    if let Some(only) = only {
+        survey.replicas.retain(|replica| replica.volume == only);
+        survey.generations.retain(|(volume, _)| *volume == only);
+        survey.trash.retain(|entry| entry.volume == only);
+        survey.out_of_reach.retain(|(volume, _)| volume.is_none_or(|volume| volume == only));
+    }
+    survey
+}

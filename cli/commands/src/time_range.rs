@@ -1,0 +1,50 @@
+//! The flags `--since` and `--until`.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use dulse_backup::directory::time_text;
+use dulse_cli_roles::flags::parse_duration;
+use dulse_shared::{id::Ts, process::Exit};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+/// The stamps from `since` on, and before `until`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimeRange {
+    pub(crate) since: Ts,
+    pub(crate) until: Ts,
+}
+
+impl TimeRange {
+    pub(crate) fn new(since: Option<Ts>, until: Option<Ts>) -> Result<Self, Exit> {
+        let (since, until) = (since.unwrap_or_default(), until.unwrap_or(Ts(u64::MAX)));
+        if since >= until {
+            return Err(Exit::Usage(format!(
+                "--since ({}) must be earlier than --until ({})",
+                stamp_text(since),
+                stamp_text(until)
+            )));
+        }
+        Ok(Self { since, until })
+    }
+
+    pub(crate) fn contains(self, stamp: Ts) -> bool {
+        (self.since..self.until).contains(&stamp)
+    }
+}
+
+pub(crate) fn parse_time(text: &str) -> Result<Ts, String> {
+    let time = match OffsetDateTime::parse(text, &Rfc3339) {
+        Ok(time) => time.into(),
+        Err(_) => {
+            let expected = |_| "expected an age such as 2h, or a time such as 2027-01-05T12:00:00Z";
+            let age = parse_duration(text).map_err(expected)?;
+            SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH)
+        }
+    };
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(Ts(since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)))
+}
+
+pub(crate) fn stamp_text(stamp: Ts) -> String {
+    time_text(stamp.0 / 1_000_000)
+}

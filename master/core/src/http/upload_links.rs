@@ -1,0 +1,92 @@
+//! The parameters of `/dir/assign` that ask for an upload link, and the link's URL.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    duration::parse_duration,
+    id::Fid,
+    net::{
+        public_url::is_proxy_location,
+        token::TokenKey,
+        upload_link::{MAX_VALIDITY, MediaRanges, UploadLink},
+    },
+    size::ByteSize,
+    wire::{FeatureLevel, Problem},
+};
+
+use super::{
+    params::{Params, bad_request},
+    state::HttpState,
+};
+use crate::assign::AssignRequest;
+
+const PARAMETERS: [&str; 3] = ["maxSize", "type", "expires"];
+const DEFAULT_VALIDITY: Duration = Duration::from_secs(15 * 60);
+
+pub(super) struct LinkRequest<'a> {
+    key: &'a TokenKey,
+    max_bytes: Option<u64>,
+    types: Option<MediaRanges>,
+    validity: Duration,
+}
+
+impl<'a> LinkRequest<'a> {
+    /// `None` if the request asks for no link.
+    pub(super) fn parse(
+        state: &'a HttpState,
+        params: &Params,
+        wanted: &AssignRequest,
+    ) -> Result<Option<Self>, Problem> {
+        if !PARAMETERS.iter().any(|name| params.has(name)) {
+            return Ok(None);
+        }
+        let refuse = |why: &str| {
+            bad_request(format!("maxSize, type and expires ask for an upload link, {why}"))
+        };
+        let key = state.tokens.write.as_ref();
+        let key =
+            key.ok_or_else(|| refuse("which needs --jwt-signing-key-file on every server"))?;
+        if state.cluster.feature_level() < FeatureLevel::UPLOAD_LINKS {
+            return Err(refuse("which needs `dulse cluster finalize-upgrade`"));
+        }
+        if wanted.count > 1 || params.flag("cm")? {
+            return Err(refuse("which stores one file in one request: omit count and cm"));
+        }
+        // An unset variable in the application must not lift a limit.
+        if let Some(name) =
+            PARAMETERS.iter().find(|name| params.has(name) && params.value(name).is_none())
+        {
+            return Err(bad_request(format!(
+                "the parameter {name} is empty: give a value, or omit it"
+            )));
+        }
+        let max_bytes = params.parsed("maxSize")?.map(|ByteSize(bytes)| bytes);
+        if max_bytes.is_some_and(|bytes| !(1..=state.max_needle_bytes).contains(&bytes)) {
+            return Err(refuse(&format!(
+                "whose maxSize is from 1 byte to {}",
+                ByteSize(state.max_needle_bytes)
+            )));
+        }
+        let validity = params.value("expires").map_or(Ok(DEFAULT_VALIDITY), parse_duration);
+        let validity =
+            validity.ok().filter(|it| (Duration::from_secs(1)..=MAX_VALIDITY).contains(it));
+        let validity =
+            validity.ok_or_else(|| refuse("whose expires is a time from 1s to 1h, such as 10m"))?;
+        Ok(Some(Self { key, max_bytes, types: params.parsed("type")?, validity }))
+    }
+
+    pub(super) fn sign(self, fid: Fid, now_secs: u64) -> String {
+        let Self { key, max_bytes, types, validity } = self;
+        key.sign_link(&UploadLink { fid, max_bytes, types }, now_secs, Some(validity))
+    }
+}
+
+/// The scheme of a proxy is unknown, so its URL has none. A browser then takes that of its page.
+pub(super) fn upload_url(state: &HttpState, public_url: &str, fid: Fid, token: &str) -> String {
+    let path = format!("/{fid}?jwt={token}");
+    if is_proxy_location(public_url) {
+        format!("//{public_url}{path}")
+    } else {
+        state.relay.http.url(public_url, path)
+    }
+}

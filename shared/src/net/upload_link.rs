@@ -1,0 +1,96 @@
+//! What an *upload link* permits: the first upload to one fid, within limits of size and type.
+
+use std::{fmt, str::FromStr, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::Fid;
+
+/// The longest time for which a link is valid.
+pub const MAX_VALIDITY: Duration = Duration::from_secs(3600);
+/// The maximum length of a list of types, which is part of the link's URL.
+const MAX_TYPES_BYTES: usize = 512;
+
+/// The claims of a link's token. It has no claim `fid`, so a server that knows no links refuses it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UploadLink {
+    #[serde(rename = "upload")]
+    pub fid: Fid,
+    #[serde(rename = "maxSize", default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+    #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
+    pub types: Option<MediaRanges>,
+}
+
+/// Content types such as `image/png` or `image/*`, separated by commas.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MediaRanges(Vec<(String, String)>);
+
+impl MediaRanges {
+    /// Whether a `Content-Type` is among the ranges. Browsers take the last type of a list, so a list
+    /// never is.
+    pub fn admit(&self, content_type: &str) -> bool {
+        let essence = content_type.split(';').next().and_then(type_and_subtype);
+        let Some((kind, subtype)) = essence.filter(|_| !content_type.contains(',')) else {
+            return false;
+        };
+        self.0.iter().any(|range| range.0 == kind && (range.1 == "*" || range.1 == subtype))
+    }
+}
+
+fn type_and_subtype(text: &str) -> Option<(String, String)> {
+    let is_name = |name: &str| {
+        !name.is_empty()
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
+    };
+    let (kind, subtype) = text.trim().split_once('/')?;
+    (is_name(kind) && (subtype == "*" || is_name(subtype)))
+        .then(|| (kind.to_ascii_lowercase(), subtype.to_ascii_lowercase()))
+}
+
+impl FromStr for MediaRanges {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let ranges = text.split(',').map(type_and_subtype).collect::<Option<_>>();
+        ranges.filter(|_| text.len() <= MAX_TYPES_BYTES).map(Self).ok_or_else(|| {
+            format!(
+                "expected up to {MAX_TYPES_BYTES} bytes of types such as image/*,application/pdf; in \
+                 a URL, write + as %2B"
+            )
+        })
+    }
+}
+
+impl fmt::Display for MediaRanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges: Vec<_> =
+            self.0.iter().map(|(kind, subtype)| format!("{kind}/{subtype}")).collect();
+        f.write_str(&ranges.join(","))
+    }
+}
+
+crate::json_text!(MediaRanges);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_type_is_admitted_only_as_a_browser_would_read_it() {
+        let ranges: MediaRanges = "image/*, Application/PDF".parse().unwrap();
+        for admitted in ["image/png", "IMAGE/svg+xml; charset=utf-8", "application/pdf"] {
+            assert!(ranges.admit(admitted), "{admitted}");
+        }
+        let lists = ["image/png, text/html", "image/png;,text/html"];
+        for refused in
+            ["", "image", "image/", "image/p ng", "application/pdfx", "text/html;image/png"]
+        {
+            assert!(!ranges.admit(refused), "{refused}");
+        }
+        assert!(!lists.iter().any(|list| ranges.admit(list)));
+        for invalid in ["", "*/*", "image", ".png", "image/svg xml", "image/png,"] {
+            assert!(invalid.parse::<MediaRanges>().is_err(), "{invalid}");
+        }
+    }
+}

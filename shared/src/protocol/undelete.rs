@@ -1,0 +1,105 @@
+//! The calls on a volume server's cluster port that find deleted files, and write them again.
+//!
+//! A *version* is one record of a needle. Its stamp identifies it on every replica. It *ends* when it is
+//! deleted or overwritten, and stays in its volume until a vacuum moves it to a *saved file* in the trash.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::listing::ListedNeedle;
+use crate::id::{Fid, Ts, VolumeId};
+
+/// The default of the masters' `--keep-deleted`.
+pub const DEFAULT_KEEP_DELETED: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// A search of a server's members and saved files. The response has one [`SearchLine`] of JSON on each
+/// line, and is complete only if the last one is [`SearchLine::End`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Search {
+    /// The versions that ended at this time or later.
+    Since(Ts),
+    /// All versions of these fids, including the live ones.
+    Fids(Vec<Fid>),
+}
+
+impl Search {
+    pub const ROUTE: &str = "/admin/deleted";
+    /// The maximum number of fids in one request.
+    pub const MAX_FIDS: usize = 40_000;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SearchLine {
+    Ended {
+        version: Version,
+        ended: Ts,
+        place: RecordPlace,
+    },
+    Live(Version),
+    /// This server is a member of the volume, and has searched its replica on the disk `device`.
+    /// `problem` says why it may have missed versions.
+    Member {
+        volume: VolumeId,
+        device: u64,
+        problem: Option<String>,
+    },
+    /// Versions of the volume that ended up to this time may be lost.
+    Gap {
+        volume: VolumeId,
+        until: Ts,
+    },
+    /// The search has stopped, for this reason.
+    Failed(String),
+    End,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Version {
+    pub needle: ListedNeedle,
+    /// The CRC-32C of the uploaded data.
+    pub checksum: u32,
+    /// The length of the record's body.
+    pub body_bytes: u32,
+}
+
+/// Where a server has an ended version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RecordPlace {
+    /// The time in the name of the saved file. `None` for the server's replica.
+    pub saved_at: Option<Ts>,
+    pub offset: u64,
+}
+
+/// Has the server that holds an ended version upload it again. It fails with `conflict` if the needle is
+/// not as `replaces` says, and with `not_found` if the version is no longer at its place.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Undelete {
+    pub fid: Fid,
+    pub stamp: Ts,
+    pub body_bytes: u32,
+    pub place: RecordPlace,
+    /// The stamp of the live version, if there is one.
+    pub replaces: Option<Ts>,
+}
+
+impl Undelete {
+    pub const ROUTE: &str = "/admin/undelete";
+}
+
+/// One file system of a server. `GET` on [`Self::ROUTE`] returns all.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DiskSpace {
+    pub device: u64,
+    /// The free space, plus the trash.
+    pub available_bytes: u64,
+    pub reserve_bytes: u64,
+    /// The time and the size of each saved file. They are purged last, and oldest first.
+    pub saved_files: Vec<(Ts, u64)>,
+}
+
+impl DiskSpace {
+    pub const ROUTE: &str = "/admin/deleted/space";
+}

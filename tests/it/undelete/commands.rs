@@ -1,0 +1,175 @@
+//! What an undelete brings back, and what it leaves.
+
+use reqwest::Method;
+
+use super::{VACUUM, now};
+use crate::{
+    capacity::{mount_point, on_small_disk},
+    harness::{Role, Server},
+    http::send,
+    needles::{body, text},
+    site::Site,
+};
+
+#[test]
+fn a_deleted_file_returns_with_its_headers_before_and_after_a_vacuum() {
+    let mut server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let submit = |query: &str, name: &str, content: &[u8]| {
+        let disposition = format!("inline; filename=\"{name}\"");
+        let headers = [
+            ("Content-Type", "text/x-odd"),
+            ("Content-Disposition", &disposition),
+            ("Seaweed-Owner", "7"),
+        ];
+        let url = format!("{}/submit?ts=1700000000&{query}", site.master_url);
+        send(Method::POST, &url, &headers, content.to_vec()).json()["fid"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    let fids = [
+        submit("", "empty", b""),
+        submit("collection=notes", "compressed.txt", &text(1, 300_000)),
+        submit("", "large", &body(2, 3 << 20)),
+        site.store("", "cm=true", &site.store_chunks("parts", &body(3, 450)).0),
+    ];
+    let expiring = submit("ttl=1d", "expiring", b"soon gone");
+    let seen = |fid: &String| {
+        let answer = site.fetch(fid);
+        let headers =
+            ["content-type", "content-disposition", "etag", "last-modified", "seaweed-owner"];
+        (answer.status, headers.map(|name| answer.header(name)), answer.body)
+    };
+    let before = fids.each_ref().map(seen);
+    let undelete = format!("undelete {}", fids.join(" "));
+
+    for vacuums in [false, true] {
+        fids.iter().chain([&expiring]).for_each(|fid| site.delete(fid));
+        if vacuums {
+            assert!(site.expect(0, VACUUM).contains("the trash keeps"));
+            server.kill9();
+            server.restart();
+        }
+        let listed = site.list(&["--deleted", "--since=1h"]);
+        assert!(listed.len() == 4 && fids.iter().all(|fid| listed.contains_key(fid)), "{listed:?}");
+        assert_eq!(
+            (&listed[&fids[1]]["size"], &listed[&fids[3]]["size"]),
+            (&300_000.into(), &450.into())
+        );
+        assert!(site.expect(0, &format!("{undelete} --dry-run")).contains("4 restored"));
+        assert_eq!(site.read(&fids[0]), None);
+        assert!(site.expect(0, &undelete).contains("4 restored"));
+        assert!(fids.each_ref().map(seen) == before);
+        assert!(site.expect(0, &undelete).contains("0 restored, 0 replaced, 4 unchanged"));
+        assert!(site.list(&["--deleted"]).is_empty());
+    }
+    assert!(site.expect(1, &format!("undelete {expiring}")).contains("no deleted version"));
+}
+
+#[test]
+fn a_range_restores_what_each_fid_held_before_it_and_leaves_later_changes() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let [earlier, deleted, overwritten, twice, changed_later] =
+        [(); 5].map(|()| site.store("", "", b"original"));
+    site.delete(&earlier);
+    let since = now();
+    site.delete(&deleted);
+    site.try_put(&overwritten, b"vandalized").unwrap();
+    site.try_put(&twice, b"vandalized").unwrap();
+    site.expect(0, VACUUM);
+    site.delete(&twice);
+    site.delete(&changed_later);
+    let range = format!("undelete --since={since} --until={}", now());
+    site.try_put(&changed_later, b"new").unwrap();
+    let contents = || {
+        let fids = [&earlier, &deleted, &overwritten, &twice, &changed_later];
+        fids.map(|fid| String::from_utf8(site.read(fid).unwrap_or_default()).unwrap())
+    };
+
+    let printed = site.expect(0, &range);
+    assert!(
+        printed.contains("2 restored, 0 replaced, 0 unchanged, 1 different, 1 changed later"),
+        "{printed}"
+    );
+    assert_eq!(contents(), ["", "original", "vandalized", "original", "new"]);
+    for counts in ["1 replaced, 2 unchanged", "0 replaced, 3 unchanged"] {
+        let printed = site.expect(0, &format!("{range} --overwrite"));
+        assert!(printed.contains(counts), "{printed}");
+        assert_eq!(contents(), ["", "original", "original", "original", "new"]);
+    }
+    site.expect(2, &format!("undelete {deleted} --overwrite"));
+    site.expect(2, "undelete --since=1h --until=2h");
+}
+
+#[test]
+fn a_file_returns_only_with_all_its_chunks_whenever_they_were_deleted() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let store = |collection, seed| {
+        let (manifest, chunks) = site.store_chunks(collection, &body(seed, 300));
+        (site.store("", "cm=true", &manifest), chunks)
+    };
+    let (whole, chunks) = store("kept", 1);
+    let (interrupted, its_chunks) = store("kept", 2);
+    let (broken, _) = store("dropped", 3);
+    site.delete(&chunks[1]);
+    let since = now();
+    site.delete(&whole);
+    site.delete(&broken);
+    site.delete(&its_chunks[0]);
+    site.expect(0, "collection delete dropped --yes");
+
+    let printed = site.expect(1, &format!("undelete --since={since}"));
+    assert!(printed.contains(&format!("failed {broken}: its chunk")), "{printed}");
+    assert_eq!(site.read(&whole), Some(body(1, 300)));
+    assert_eq!(site.read(&interrupted), Some(body(2, 300)));
+    assert_eq!(site.read(&broken), None);
+}
+
+#[test]
+fn a_silent_server_may_hide_the_right_version() {
+    let master = Server::builder().role(Role::Master).start();
+    let holder = master.volume_server().start();
+    let site = Site::of(&master, &holder);
+    let fid = site.store("", "", b"photo");
+    site.delete(&fid);
+    let mut silent = master.volume_server().start();
+    silent.kill9();
+
+    let printed = site.expect(1, &format!("undelete {fid}"));
+    assert!(
+        printed.contains(&silent.volume_address()) && printed.contains("--incomplete"),
+        "{printed}"
+    );
+    assert_eq!(site.read(&fid), None);
+    site.expect(0, &format!("undelete {fid} --incomplete"));
+    assert_eq!(site.read(&fid).unwrap(), b"photo");
+    assert!(site.expect(1, "volume vacuum --erase").contains(&silent.volume_address()));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_an_undelete_uses_the_space_of_the_saved_files_that_it_has_emptied() {
+    let Some(mount_point) = mount_point() else { return };
+    let master = Server::builder().role(Role::Master).start();
+    let disk = on_small_disk(master.volume_server().flag("--min-free-space=4MB"), &mount_point, 64)
+        .start();
+    let site = Site::of(&master, &disk);
+    let mut files = Vec::new();
+    // The saved files take over half of the disk.
+    for round in 0..6 {
+        let stored = (0..6).map(|number| body(round * 10 + number, 1 << 20));
+        let stored: Vec<_> =
+            stored.map(|content| (site.store("", "", &content), content)).collect();
+        stored.iter().for_each(|(fid, _)| site.delete(fid));
+        site.expect(0, VACUUM);
+        files.extend(stored);
+    }
+
+    assert!(site.expect(0, "undelete --since=1h").contains("36 restored"));
+    for (fid, content) in &files {
+        assert!(site.read(fid).as_ref() == Some(content), "{fid}");
+    }
+}

@@ -1,0 +1,105 @@
+//! Names the saved files and the gaps in the trash.
+//!
+//! A *saved file* has the deleted and overwritten versions that one vacuum has dropped. A *gap* records
+//! that versions of a volume were dropped up to its time, and are gone before `--keep-deleted` is over.
+//! A volume has at most one, the latest.
+
+use std::{io, path::PathBuf, sync::Arc};
+
+use dulse_shared::id::{Ts, VolumeId};
+
+use super::{GAP, SAVED, Trash, TrashFileName, kept_name};
+use crate::disk::{OpenMode, VolumeFile, VolumeName};
+
+/// The suffix of a saved file that is being written. Its name has no time, so no purge counts it.
+const SAVING: &str = "saving";
+
+/// A saved file or a gap.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedFile {
+    pub(crate) volume: VolumeId,
+    /// All its versions ended before this time.
+    pub(crate) at: Ts,
+    pub(crate) path: PathBuf,
+}
+
+impl Trash {
+    /// Creates an empty file, which [`Self::install_saved`] makes a saved file.
+    pub(crate) fn begin_saving(&self, name: &VolumeName) -> io::Result<Arc<dyn VolumeFile>> {
+        self.disk.create_dir(&self.path)?;
+        let file = self.disk.open(&self.unfinished_path(name), OpenMode::WriteOrCreate)?;
+        file.truncate(0)?;
+        Ok(file)
+    }
+
+    /// Durably gives the synced file its name, and returns its path.
+    pub(crate) fn install_saved(&self, name: &VolumeName, now: Ts) -> io::Result<PathBuf> {
+        // A volume's saved files must be purged in order, whatever the clock did.
+        let earlier = self.saved_files()?.into_iter().filter(|file| file.volume == name.id);
+        let at_ns = earlier.map(|file| file.at.0.saturating_add(1)).fold(now.0, u64::max);
+        let path = self.path.join(kept_name(&name.stem(), at_ns, SAVED));
+        self.disk.rename(&self.unfinished_path(name), &path)?;
+        self.disk.sync_dir(&self.path)?;
+        Ok(path)
+    }
+
+    /// Removes the file that [`Self::begin_saving`] has created. The next start does so too.
+    pub(crate) fn abandon_saving(&self, name: &VolumeName) {
+        drop(self.disk.remove(&self.unfinished_path(name)));
+    }
+
+    /// Removes the files that a crash has left unfinished. No vacuum may be running.
+    pub(super) fn remove_unfinished(&self, names: &[String]) -> io::Result<()> {
+        let mut unfinished = names.iter().filter(|name| VolumeName::parse(name, SAVING).is_some());
+        unfinished.try_for_each(|name| self.disk.remove(&self.path.join(name)))
+    }
+
+    pub(crate) fn saved_files(&self) -> io::Result<Vec<SavedFile>> {
+        self.files_of_kind(SAVED)
+    }
+
+    pub(crate) fn gaps(&self) -> io::Result<Vec<SavedFile>> {
+        self.files_of_kind(GAP)
+    }
+
+    /// Durably records a gap.
+    pub(crate) fn leave_gap(&self, name: &VolumeName, at: Ts) -> io::Result<()> {
+        self.disk.create_dir(&self.path)?;
+        let path = self.path.join(kept_name(&name.stem(), at.0, GAP));
+        self.disk.open(&path, OpenMode::WriteOrCreate)?.sync_data()?;
+        self.keep_latest_gap(name.id)
+    }
+
+    /// Turns a saved file into a gap. That needs no space, and frees the file's even while it is open.
+    /// A crash may leave an empty saved file, which a reader takes for a gap.
+    pub(super) fn replace_by_gap(&self, name: &str, volume: VolumeId) -> io::Result<()> {
+        let path = self.path.join(name);
+        let file = self.disk.open(&path, OpenMode::Write)?;
+        file.truncate(0)?;
+        file.sync_data()?;
+        self.disk.rename(&path, &path.with_extension(GAP))?;
+        self.keep_latest_gap(volume)
+    }
+
+    fn keep_latest_gap(&self, volume: VolumeId) -> io::Result<()> {
+        self.disk.sync_dir(&self.path)?;
+        let mut gaps = self.gaps()?;
+        gaps.retain(|gap| gap.volume == volume);
+        gaps.sort_unstable_by_key(|gap| gap.at);
+        gaps.pop();
+        gaps.iter().try_for_each(|gap| self.disk.remove(&gap.path))
+    }
+
+    fn unfinished_path(&self, name: &VolumeName) -> PathBuf {
+        self.path.join(name.with_suffix(SAVING))
+    }
+
+    fn files_of_kind(&self, kind: &str) -> io::Result<Vec<SavedFile>> {
+        let file = |name: String| {
+            let parsed = TrashFileName::parse(&name).filter(|parsed| parsed.kind == kind)?;
+            let (volume, at) = (parsed.volume()?, Ts(parsed.since_ns));
+            Some(SavedFile { volume, at, path: self.path.join(name) })
+        };
+        Ok(self.names()?.into_iter().filter_map(file).collect())
+    }
+}

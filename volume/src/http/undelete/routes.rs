@@ -1,0 +1,78 @@
+//! Dispatches the calls of an undelete, and reports the space that it may use.
+
+use std::{collections::BTreeMap, io};
+
+use axum::{
+    Json, Router,
+    body::Body,
+    extract::State,
+    routing::{get, post},
+};
+use dulse_shared::{
+    protocol::{
+        json_request::JsonRequest,
+        undelete::{DiskSpace, Search, Undelete},
+    },
+    wire::{Code, FeatureLevel, Problem},
+};
+
+use super::{restore::restore, search::search};
+use crate::{
+    disk::{OpenMode, SavedFile},
+    http::{json_lines::JsonLines, state::PublicPort},
+    io::blocking::on_blocking_pool,
+    store::Store,
+};
+
+pub(crate) fn routes(gateway_port: PublicPort) -> Router {
+    Router::new()
+        .route(Search::ROUTE, post(start_search))
+        .route(Undelete::ROUTE, post(undelete))
+        .route(DiskSpace::ROUTE, get(space))
+        .with_state(gateway_port)
+}
+
+async fn start_search(
+    State(port): State<PublicPort>,
+    JsonRequest(request): JsonRequest<Search>,
+) -> Result<Body, Problem> {
+    let store = port.settings.store;
+    if store.level().active() < FeatureLevel::UNDELETE {
+        let text = "the upgrade is not finished: run `dulse cluster finalize-upgrade`";
+        return Err(Problem::new(Code::Forbidden, text));
+    }
+    Ok(JsonLines::body(port.settings.tasks, move |lines| search(&store, request, lines)))
+}
+
+async fn undelete(
+    State(port): State<PublicPort>,
+    JsonRequest(request): JsonRequest<Undelete>,
+) -> Result<Json<()>, Problem> {
+    restore(&port, request).await.map(Json)
+}
+
+async fn space(State(port): State<PublicPort>) -> Result<Json<Vec<DiskSpace>>, Problem> {
+    let disks = on_blocking_pool(move || disks_of(&port.settings.store)).await;
+    disks.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
+}
+
+fn disks_of(store: &Store) -> io::Result<Vec<DiskSpace>> {
+    let mut disks = BTreeMap::new();
+    for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
+        let device = dir.device();
+        let available_bytes = dir.space().available_bytes();
+        let disk = disks.entry(device).or_insert_with(|| DiskSpace {
+            device,
+            available_bytes,
+            reserve_bytes: 0,
+            saved_files: Vec::new(),
+        });
+        disk.reserve_bytes = disk.reserve_bytes.max(dir.space().reserve_bytes());
+        // A file may have been purged since it was listed.
+        let sized = |file: SavedFile| {
+            Some((file.at, dir.files().open(&file.path, OpenMode::Read).ok()?.len().ok()?))
+        };
+        disk.saved_files.extend(dir.trash().saved_files()?.into_iter().filter_map(sized));
+    }
+    Ok(disks.into_values().collect())
+}
