@@ -3,6 +3,7 @@
 mod errors;
 #[expect(dead_code, reason = "its `main` needs a server on the default port")]
 mod first;
+pub(crate) mod links;
 mod ranges;
 mod streams;
 
@@ -48,6 +49,7 @@ fn the_examples_of_the_readme_work() {
     let files = [
         include_str!("rust_client/first.rs"),
         include_str!("rust_client/ranges.rs"),
+        include_str!("rust_client/links.rs"),
         include_str!("rust_client/streams.rs"),
         include_str!("rust_client/errors.rs"),
     ];

@@ -19,6 +19,7 @@ use crate::{
     harness::{Role, Server, ServerBuilder, eventually},
     http::{attempt, get, raw, runtime, send},
     needles::body,
+    rust_client::links::link_for_a_photo,
     site::{LIMIT, Site},
 };
 
@@ -180,6 +181,9 @@ fn the_library_makes_links_and_stores_metadata() {
         [put("image/png", 10), put("image/svg+xml", 11), put("image/svg+xml", 10)],
         [400, 413, 201]
     );
+
+    let (fid, url) = runtime().block_on(link_for_a_photo(&client)).unwrap();
+    assert!(url.contains(&fid.to_string()), "{url}");
 
     let metadata = [("owner".to_owned(), "Zoë".to_owned())].into();
     let options = dulse_client::UploadOptions { metadata, ..Default::default() };

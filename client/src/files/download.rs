@@ -79,9 +79,9 @@ impl Download {
         Self { info, ..whole }
     }
 
-    /// Takes the file name and content type from another download of the same file.
+    /// Takes the name, type and metadata from another download of the same file.
     pub(crate) fn described_by(self, other: Self) -> Self {
-        let info = NeedleInfo { name: other.info.name, mime: other.info.mime, ..self.info };
+        let info = NeedleInfo { size: self.info.size, crc: self.info.crc, ..other.info };
         Self { info, ..self }
     }
 
