@@ -80,6 +80,7 @@ SOAK_ONCE = (
     "s3-slow-network",
     "sso",
     "two-sites",
+    "upload-link",
 )
 
 # A run with the name and the arguments of a benchmark below refuses an unoptimized binary.
@@ -108,6 +109,7 @@ BENCHMARKS_REPORTED = (
     "catalog-scale",
     "codec",
     "erasure",
+    "fid-files",
     "first-run",
     "memory-limit",
     "peers",

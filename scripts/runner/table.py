@@ -151,6 +151,7 @@ GROUPS = {
             "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver npm openssl"
         ),
         "browser-trust": Check("checks/browser_trust.py", Small(), "chromedriver nginx"),
+        "upload-link": Check("checks/upload_link.py", Small(), "chromedriver nginx"),
         "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm"),
         "page-tour": Check("checks/page_tour/page_tour.py", Small("--minutes 1 --look phone"), "chromedriver"),
         "sso": Check(
@@ -187,6 +188,7 @@ GROUPS = {
             ),
             f"{WRK} {POSTGRES} {FUSE_DISKS}",
         ),
+        "fid-files": Check("bench/fid_files.py", Small("--only ls --only vacuum --scale 0.01"), "wrk curl"),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
         "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
         "large-cluster": Check("bench/large_cluster.py", SPEED, WRK),

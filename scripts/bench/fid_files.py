@@ -1,0 +1,185 @@
+"""Measures large uploads to /submit, `dulse ls`, and what saving deleted files adds to a vacuum.
+
+    scripts/check fid-files [--only kill|submit|ls|vacuum]... [--scale 0.01]
+
+kill    3 GB by curl with --memory-limit 256MB, while a volume server is killed. Exit 1 unless it reads back.
+submit  1 GB by curl, against `dulse put`.
+ls      One and ten million files: time and memory, and the p99 of fetches with and without the listing.
+vacuum  A volume of which 30 % is deleted, with and without --keep-deleted.
+"""
+
+import argparse
+import contextlib
+import filecmp
+import json
+import os
+import random
+import statistics
+import struct
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from dulse_process import Dulse
+from entry import positive, run_check
+from launcher import Process, environment, run
+from process import ScriptError
+from servers import request, say
+from wrk_load import Load
+
+MB = 10**6
+ROUNDS = 5
+COOKIE = 0x12345678
+
+
+def random_file(path: Path, size: int) -> Path:
+    with path.open("wb") as file:
+        for start in range(0, size, 16 * MB):
+            file.write(os.urandom(min(16 * MB, size - start)))
+    return path
+
+
+def timed(work: Callable[[], object]) -> float:
+    began = time.monotonic()
+    work()
+    return time.monotonic() - began
+
+
+def curl_submit(server: Dulse, file: Path) -> list[str]:
+    return ["curl", "-fsS", "-F", f"file=@{file}", f"http://{server.master}/submit"]
+
+
+def kill(scratch: Path, scale: float) -> None:
+    size = max(int(3000 * MB * scale), 300 * MB)
+    film, limit = random_file(scratch / "film", size), "--memory-limit=256MB"
+    with contextlib.ExitStack() as stack:
+        master = stack.enter_context(Dulse(scratch / "master", limit, "--default-replication=001", role="master"))
+        servers = [Dulse(scratch / f"volume{n}", limit, f"--master={master.master}", role="volume") for n in range(3)]
+        for server in servers:
+            stack.enter_context(server)
+        with subprocess.Popen(curl_submit(master, film), stdout=subprocess.PIPE) as upload:
+
+            def stored_bytes(server: Dulse) -> int:
+                return sum(path.stat().st_size for path in server.directory.glob("*.dat"))
+
+            master.wait_until("a fifth is stored", lambda: sum(map(stored_bytes, servers)) > 2 * size // 5, 600)
+            servers.sort(key=stored_bytes)
+            servers.pop().kill9()
+            was_running, response = upload.poll() is None, upload.communicate(timeout=1200)[0]
+        if upload.returncode or not was_running:
+            raise ScriptError("the upload has failed" if was_running else "the upload ended before the kill")
+        fid = json.loads(response)["fid"]
+        run("curl", "-fsS", "-o", scratch / "read", f"http://{servers[0].volume}/{fid}")
+        with film.open("rb") as original:
+            for start in random.sample(range(size - 40 * MB), 4):
+                headers = {"Range": f"bytes={start}-{start + 40 * MB - 1}"}
+                original.seek(start)
+                if request(servers[1].volume, "GET", f"/{fid}", headers=headers)[2] != original.read(40 * MB):
+                    raise ScriptError(f"the range from {start} differs")
+        if not filecmp.cmp(film, scratch / "read", shallow=False):
+            raise ScriptError("the file differs")
+        peaks = ", ".join(f"{process.memory_bytes() / MB:.0f}" for process in (master, *servers))
+        say(f"{size // MB} MB read back whole and by range; peak MB of the master and the two survivors: {peaks}")
+
+
+def submit(scratch: Path, scale: float) -> None:
+    size = max(int(1000 * MB * scale), 300 * MB)
+    film = random_file(scratch / "film", size)
+    with Dulse(scratch / "server") as server:
+        rounds = [
+            (timed(lambda: run(*curl_submit(server, film))), timed(lambda: server.admin("put", film)))
+            for _ in range(ROUNDS)
+        ]
+    by_curl, by_put = map(statistics.median, zip(*rounds, strict=True))
+    say(f"{size // MB} MB: /submit {by_curl:.2f} s, dulse put {by_put:.2f} s, ratio {by_curl / by_put:.2f}")
+
+
+def crc32c(data: bytes) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return crc ^ 0xFFFFFFFF
+
+
+def write_volume(directory: Path, volume: int, files: int, size: int) -> list[str]:
+    """Writes a volume for a server to adopt, much faster than uploads would. Returns its fids."""
+    data, name = random.randbytes(size), b"photo.jpg"
+    body = struct.pack(">I", size) + data + bytes([2, len(name)]) + name
+    rest = struct.pack(">I", len(body)) + body + struct.pack(">IQ", crc32c(data), time.time_ns())
+    rest += bytes(8 - (12 + len(rest)) % 8)
+    keys = range(volume * files + 1, (volume + 1) * files + 1)
+    directory.mkdir(exist_ok=True)
+    with (directory / f"{volume}.dat").open("wb") as dat, (directory / f"{volume}.idx").open("wb") as idx:
+        offset = dat.write(bytes([3, 0, 0, 0, 0, 0, 0, 0]))
+        for key in keys:
+            idx.write(struct.pack(">QII", key, offset // 8, len(body)))
+            offset += dat.write(struct.pack(">IQ", COOKIE, key) + rest)
+    return [f"{volume},{key:x}{COOKIE:08x}" for key in keys]
+
+
+def fetch_p99_ms(server: Dulse, scratch: Path, fids: list[str], seconds: int) -> float:
+    load = Load(server, scratch, "gets", fids, seconds, script="get.lua", connections=8, pace_ms=2)
+    return float(load.counts()["p99_ms"])
+
+
+def list_files(scratch: Path, volumes: int, files: int) -> float:
+    directory = scratch / f"{volumes}-volumes"
+    fids = [fid for volume in range(1, volumes + 1) for fid in write_volume(directory, volume, files, 100)[::100]]
+    with Dulse(directory) as server:
+        server.admin("cluster", "wait", "--healthy")
+        listing = Process(scratch / "ls.log", [server.binary, "ls", f"--master={server.master}"], environment())
+        seconds, peak_bytes = listing.run_measured(3600)
+        with listing.log_path.open("rb") as lines:
+            if (listed := sum(1 for _ in lines)) != volumes * files:
+                raise ScriptError(f"{listed} files were listed, of {volumes * files}")
+        listing.log_path.unlink()
+        duration = max(1, int(seconds))
+        alone = fetch_p99_ms(server, scratch, fids, duration)
+        with Process(scratch / "busy.log", listing.command, environment()):
+            beside = fetch_p99_ms(server, scratch, fids, duration)
+    say(f"ls of {volumes * files} files: {seconds:.1f} s, {peak_bytes / MB:.0f} MB")
+    say(f"  p99 of fetches: {alone:.2f} ms alone, {beside:.2f} ms beside it")
+    return seconds
+
+
+def ls(scratch: Path, scale: float) -> None:
+    few, many = (list_files(scratch, volumes, int(250_000 * scale)) for volumes in (4, 40))
+    say(f"ten times the files take {many / few:.1f} times as long")
+
+
+def vacuum_seconds(scratch: Path, keep: str, files: int, size: int) -> float:
+    with tempfile.TemporaryDirectory(dir=scratch) as name:
+        fids = write_volume(Path(name) / "data", 1, files, size)
+        with Dulse(Path(name) / "data", f"--keep-deleted={keep}") as server:
+            server.admin("cluster", "wait", "--healthy")
+            doomed = random.Random(1).sample(fids, files * 3 // 10)
+            for start in range(0, len(doomed), 10_000):
+                server.admin("delete", *doomed[start : start + 10_000])
+            os.sync()
+            return timed(lambda: server.admin("volume", "vacuum", "--garbage-threshold=0"))
+
+
+def vacuum(scratch: Path, scale: float) -> None:
+    for files, size in ((int(5_000 * scale), 128 << 10), (int(50_000 * scale), 4 << 10)):
+        rounds = [[vacuum_seconds(scratch, keep, files, size) for keep in ("0", "3d")] for _ in range(3)]
+        plain, saving = map(statistics.median, zip(*rounds, strict=True))
+        say(f"vacuum of {files} files of {size} bytes: {plain:.2f} s, saving {saving:.2f} s, ratio {saving / plain:.2f}")
+
+
+def main() -> None:
+    parts = {part.__name__: part for part in (kill, submit, ls, vacuum)}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--only", action="append", choices=parts)
+    parser.add_argument("--scale", type=positive(float), default=1, help="a factor for the amounts of data")
+    arguments = parser.parse_args()
+    for name in arguments.only or parts:
+        with tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")) as scratch:
+            parts[name](Path(scratch), arguments.scale)
+
+
+if __name__ == "__main__":
+    run_check(main)

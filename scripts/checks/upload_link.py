@@ -1,0 +1,95 @@
+"""Runs the guide's web application and its nginx, and uploads a picture by a link in Chromium.
+
+    scripts/check upload-link
+
+Exit 1 if the upload fails, or if the link then replaces or deletes the file. Needs chromium, chromedriver and nginx.
+"""
+
+import contextlib
+import os
+import re
+import secrets
+import sys
+import tempfile
+from pathlib import Path
+
+from browser import Browser
+from dulse_process import Dulse
+from entry import run_check
+from launcher import Process, reserve_port
+from process import ScriptError
+from s3_endpoints import responds
+from servers import request, say
+
+ROOT = Path(__file__).resolve().parents[2]
+PICTURE = ROOT / "docs/pictures/cluster.png"
+NGINX = """
+daemon off; master_process off; user root; pid nginx.pid; error_log stderr;
+events {}
+http {
+    access_log off;
+    client_body_temp_path body; proxy_temp_path proxy;
+    fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
+    include site.conf;
+}
+"""
+NOTE_LINK = """
+const original = window.fetch;
+window.fetch = (url, options) => { if (options.method === 'PUT') window.link = url; return original(url, options); };
+"""
+MISUSE = """
+const [direct] = arguments, path = link.slice(link.lastIndexOf('/')), other = new Blob(['other'], {type: 'image/png'});
+const requests = [link, direct + path].flatMap(url => [
+    fetch(url, {method: 'PUT', body: other}), fetch(url, {method: 'DELETE'})]);
+return Promise.all(requests).then(responses => responses.map(response => response.status));
+"""
+
+
+def file_of_guide(name: str, ports: dict[int, int]) -> str:
+    """The file that the guide writes, with other ports."""
+    guide = (ROOT / "docs/guide/web-application.md").read_text()
+    found = re.search(rf"cat > \S*{re.escape(name)} <<'EOF'\n(.*?)^EOF$", guide, re.DOTALL | re.MULTILINE)
+    if not found:
+        raise ScriptError(f"the guide no longer writes {name}")
+    return re.sub("|".join(map(str, ports)), lambda port: str(ports[int(port[0])]), found[1])
+
+
+def upload_and_misuse(browser: Browser, site: str, server: Dulse) -> None:
+    browser.open(site)
+    browser.run(NOTE_LINK)
+    browser.type("input", str(PICTURE))
+    browser.wait("the thumbnail is shown", "return document.querySelector('img').naturalWidth === 200")
+    say("a page uploads a picture by a link, through the guide's nginx")
+    statuses = browser.run(MISUSE, f"http://{server.volume}")
+    fid = browser.run("return document.querySelector('img').src.split('/').pop()")
+    if statuses != [409, 403, 409, 401] or request(server.volume, "GET", f"/{fid}")[2] != PICTURE.read_bytes():
+        raise ScriptError(f"the link's replacements and deletes got {statuses}, or changed the file")
+    say("the link neither replaces nor deletes the file, through nginx or directly")
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")) as name, contextlib.chdir(name):
+        scratch = Path.cwd()
+        for secret in ("admin.token", "write.key"):
+            Path(secret).touch(0o600)
+            Path(secret).write_text(secrets.token_hex(20))
+        site_port = reserve_port()
+        flags = ["--admin-token-file=admin.token", "--jwt-signing-key-file=write.key"]
+        server = Dulse(scratch / "server", *flags, f"--public-url=127.0.0.1:{site_port}/files")
+        ports = {9333: server.master_port, 8080: server.volume_port, 8000: site_port, 3000: reserve_port()}
+        Path("app.py").write_text(file_of_guide("app.py", ports))
+        Path("site.conf").write_text(file_of_guide("dulse.conf", ports))
+        Path("nginx.conf").write_text(NGINX)
+        site = f"http://127.0.0.1:{site_port}"
+        with (
+            server,
+            Process(scratch / "app.log", [sys.executable, "app.py"]),
+            Process(scratch / "nginx.log", ["nginx", "-e", "stderr", "-p", scratch, "-c", "nginx.conf"]) as nginx,
+            contextlib.closing(Browser()) as browser,
+        ):
+            nginx.wait_until("the site responds", lambda: responds(site))
+            upload_and_misuse(browser, site, server)
+
+
+if __name__ == "__main__":
+    run_check(main)
