@@ -1,4 +1,4 @@
-// The uploads that this browser remembers, because the fid API has no listing.
+// The uploads that this browser remembers, because no public route lists files.
 //
 // Each has a key of its own in local storage, so tabs do not overwrite each other's.
 

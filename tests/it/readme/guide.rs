@@ -22,12 +22,16 @@ const START_NGINX: &str = "rm -f /etc/nginx/conf.d/*
 const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_code}' "$@"; }
     site=http://127.0.0.1:8000
     test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
-    test "$(status $site/files/$fid)" = 404
-    fid=$(curl -fsS -H "Origin: $site" -F file=@README.md $site/upload)
-    test "$(status -X DELETE $site/files/$fid)" = 403
+    test "$(status $site/files/$fid)" = 200
+    link=http:$(curl -fsS -X POST $site/link | sed 's/.*"uploadUrl":"\([^"]*\)".*/\1/')
+    fid=$(basename "${link%\?*}")
+    test "$(status -T README.md $site/files/$fid)" = 401
+    test "$(status -T README.md "$link")" = 400
+    test "$(status -T README.md -H 'Content-Type: image/png' "$link")" = 201
+    test "$(status -T app.py -H 'Content-Type: image/png' "$link")" = 409
+    test "$(status -X DELETE "$link")" = 403
     test "$(status -T app.py $site/thumbnails/$fid)" = 403
-    test "$(status $site/files/status)" = 501    # from the application, which has no GET
-    test "$(status -F a=@app.py -F b=@app.py $site/upload)" = 400
+    curl -fsS $site/files/status | grep uploadUrl    # the application's page
     curl -fsS $site/files/$fid | cmp - README.md
     # A machine without power neither answers nor refuses.
     python3 -c 'import socket, time; s = socket.create_server(("127.0.0.1", 8079)); time.sleep(50)' &
