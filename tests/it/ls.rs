@@ -87,7 +87,7 @@ fn files_are_listed_as_they_were_uploaded() {
     assert_eq!([site.list(&["--until=1h"]).len(), site.list(&["--since=0s"]).len()], [0, 0]);
     let plain = String::from_utf8(site.command(&["ls"]).stdout).unwrap();
     assert!(plain.lines().map(|line| line.split('\t').count()).eq([5; 3]), "{plain}");
-    assert!(stderr(&site.command(&["ls", "--collection=text"])).contains("no collection"));
+    assert!(stderr(&site.command(&["ls", "--collection=text"])).contains("has no such files"));
 }
 
 #[test]

@@ -130,6 +130,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "disk",
             "text_file",
             "size",
+            "duration",
             "shell",
             "plural",
             "version",

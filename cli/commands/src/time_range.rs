@@ -16,7 +16,8 @@ pub(crate) struct TimeRange {
 
 impl TimeRange {
     pub(crate) fn new(since: Option<Ts>, until: Option<Ts>) -> Result<Self, Exit> {
-        let (since, until) = (since.unwrap_or_default(), until.unwrap_or(Ts(u64::MAX)));
+        let since = since.unwrap_or_default();
+        let until = until.unwrap_or(Ts(u64::MAX));
         if since >= until {
             return Err(Exit::Usage(format!(
                 "--since ({}) must be earlier than --until ({})",

@@ -136,17 +136,15 @@ fn a_silent_server_may_hide_the_right_version() {
     let fid = site.store("", "", b"photo");
     site.delete(&fid);
     let mut silent = master.volume_server().start();
+    let address = silent.volume_address();
     silent.kill9();
 
     let printed = site.expect(1, &format!("undelete {fid}"));
-    assert!(
-        printed.contains(&silent.volume_address()) && printed.contains("--incomplete"),
-        "{printed}"
-    );
+    assert!(printed.contains(&address) && printed.contains("--incomplete"), "{printed}");
     assert_eq!(site.read(&fid), None);
     site.expect(0, &format!("undelete {fid} --incomplete"));
     assert_eq!(site.read(&fid).unwrap(), b"photo");
-    assert!(site.expect(1, "volume vacuum --erase").contains(&silent.volume_address()));
+    assert!(site.expect(1, "volume vacuum --erase").contains(&address));
 }
 
 #[test]

@@ -206,7 +206,7 @@ impl Worker {
         // The live needles are read a second time, to verify the copy.
         self.starts(report.size_bytes.saturating_add(report.live_bytes));
         let mut step_began = self.clock.boot();
-        rewrite(volume, Output::Compacted, self.saving(volume), &mut |bytes| {
+        rewrite(volume, Output::Compacted, saving(self, volume), &mut |bytes| {
             // With little free space, clients are waiting for the vacuum, so it sleeps less.
             let factor = if self.dir.is_short() { 1 } else { REST_PER_STEP };
             let rest = (self.clock.since(step_began) * factor).min(MAX_REST);
@@ -214,19 +214,6 @@ impl Worker {
             step_began = self.clock.boot();
             goes_on
         })
-    }
-
-    /// An automatic vacuum waits until the deleted files can be saved, unless space or slots are short.
-    fn saving(&self, volume: &Volume) -> Saving {
-        let is_asked_for = self.state.lock().running.last().is_some_and(|job| job.is_asked_for);
-        if is_asked_for
-            || volume.has_lost_index.load(Ordering::Relaxed)
-            || self.headroom().is_short()
-        {
-            Saving::IfPossible
-        } else {
-            Saving::Required
-        }
     }
 
     /// Waits for the repair of a needle that has stopped a vacuum, and of its neighbours. Returns
@@ -315,5 +302,16 @@ impl Worker {
         let completed = vacuums.get(&volume.id()).map_or(0, |before| before.completed) + 1;
         let ended_at = self.clock.boot();
         vacuums.insert(volume.id(), VacuumHistory { completed, last, ended_at });
+    }
+}
+
+/// An automatic vacuum waits until the deleted files can be saved, unless space or slots are short.
+fn saving(worker: &Worker, volume: &Volume) -> Saving {
+    let is_asked_for = worker.state.lock().running.last().is_some_and(|job| job.is_asked_for);
+    if is_asked_for || volume.has_lost_index.load(Ordering::Relaxed) || worker.headroom().is_short()
+    {
+        Saving::IfPossible
+    } else {
+        Saving::Required
     }
 }

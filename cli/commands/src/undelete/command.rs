@@ -90,8 +90,8 @@ impl UndeleteArgs {
         let searcher = Searcher::new(&client).await?;
         let (findings, fids, doubts, selection) = if self.fids.is_empty() {
             let findings = searcher.in_range(range).await?;
-            let (fids, doubts) =
-                (files_in(&findings, range), searcher.doubts_since(&findings, range.since));
+            let fids = files_in(&findings, range);
+            let doubts = searcher.doubts_since(&findings, range.since);
             (findings, fids, doubts, Selection::Range { range, may_overwrite: self.overwrite })
         } else {
             let fids: BTreeSet<Fid> = self.fids.iter().copied().collect();

@@ -136,7 +136,8 @@ impl History {
 
 /// Whether two versions have the same data and metadata.
 pub(super) fn is_same(one: &Version, other: &Version) -> bool {
-    let (a, b) = (&one.needle, &other.needle);
+    let a = &one.needle;
+    let b = &other.needle;
     one.checksum == other.checksum
         && (a.size, &a.name, &a.mime, &a.metadata) == (b.size, &b.name, &b.mime, &b.metadata)
 }

@@ -65,7 +65,8 @@ impl<'a> Writer<'a> {
         let mut plans = plans.iter().peekable();
         while plans.peek().is_some() {
             self.measure(&mut budget).await;
-            let (mut wave, mut wave_bytes) = (Vec::new(), 0);
+            let mut wave = Vec::new();
+            let mut wave_bytes = 0;
             while let Some(plan) =
                 plans.peek().filter(|_| wave.len() < WAVE_FILES && wave_bytes < WAVE_BYTES)
             {
@@ -127,7 +128,8 @@ impl<'a> Writer<'a> {
 
     /// Tries each copy of a version, because one may be corrupt.
     async fn write(&self, ended: &EndedVersion, replaces: Option<Ts>) -> Result<(), Failure> {
-        let (fid, stamp) = (ended.version.needle.fid, ended.version.needle.stamp);
+        let fid = ended.version.needle.fid;
+        let stamp = ended.version.needle.stamp;
         let body_bytes = ended.version.body_bytes;
         let limit = WRITE_LIMIT + Duration::from_secs((body_bytes / MIN_BYTES_PER_SEC).into());
         let mut message = String::new();

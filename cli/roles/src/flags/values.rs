@@ -10,7 +10,9 @@ use dulse_shared::{
     wire::DiskType,
 };
 
-use super::{parse_duration, paths::listed_dir};
+use dulse_shared::duration::parse_duration;
+
+use super::paths::listed_dir;
 
 /// The smallest size that is plausible as a plain number of bytes. Other stores take numbers below
 /// it as megabytes or as a percentage.

@@ -299,8 +299,6 @@ fn a_saved_file_keeps_its_format() {
     rig.volume.compact(&mut |_| true).unwrap();
     let path = rig.volume.dir().trash().saved_files().unwrap().remove(0).path;
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/saved-file-1.bin");
-    std::fs::write("/work/main/tests/fixtures/saved-file-1.bin", rig.disk.contents(&path).unwrap())
-        .unwrap();
     assert!(rig.disk.contents(&path).unwrap() == std::fs::read(fixture).unwrap());
     assert_eq!(kept(&rig.volume).into_keys().collect::<Vec<_>>(), [vec![1; 3_000]]);
 }

@@ -97,7 +97,8 @@ impl Trash {
     fn files_of_kind(&self, kind: &str) -> io::Result<Vec<SavedFile>> {
         let file = |name: String| {
             let parsed = TrashFileName::parse(&name).filter(|parsed| parsed.kind == kind)?;
-            let (volume, at) = (parsed.volume()?, Ts(parsed.since_ns));
+            let volume = parsed.volume()?;
+            let at = Ts(parsed.since_ns);
             Some(SavedFile { volume, at, path: self.path.join(name) })
         };
         Ok(self.names()?.into_iter().filter_map(file).collect())

@@ -82,7 +82,8 @@ impl<'a> EndedVersions<'a> {
         // A version without a successor has ended since this value was made.
         let ended = pairs.into_iter().filter_map(|(row, successor)| {
             let ended = self.stamp_of(successor?);
-            let (offset, size) = (row.offset.as_bytes(), row.size.body_len());
+            let offset = row.offset.as_bytes();
+            let size = row.size.body_len();
             Some(EndedVersion { key: row.key, offset, size, ended })
         });
         Ok(Some(ended.collect()))

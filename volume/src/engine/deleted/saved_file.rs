@@ -139,7 +139,8 @@ impl SavedVersions {
             return Ok(None);
         }
         let head = self.records.head(offset)?;
-        let (key, size) = (head.header().key, head.header().size);
+        let key = head.header().key;
+        let size = head.header().size;
         let tombstone = offset + head.record_len();
         let (_, tail) = self.records.indexed_frame(tombstone, key, 0)?;
         self.position = tombstone + TOMBSTONE_LEN as u64;
