@@ -28,7 +28,7 @@ pub enum Pool {
     LargeUploads,
     /// Data waiting to be written to spool files.
     Spools,
-    /// Resized images that are not yet sent to clients.
+    /// Resized images that are cached, or not yet sent to clients.
     Images,
     /// Parsed chunk manifests and computed block checksums.
     ReadCaches,

@@ -4,28 +4,28 @@ use std::io::Cursor;
 
 use image::{
     DynamicImage, ImageEncoder, ImageFormat, Rgb, RgbImage, Rgba, RgbaImage,
-    codecs::jpeg::JpegEncoder,
+    codecs::jpeg::JpegEncoder, metadata::Orientation,
 };
 use reqwest::Method;
 
 use crate::harness::{Server, gzip};
 
-const FID: &str = "/3,01637037d6";
+pub const FID: &str = "/3,01637037d6";
 const RED: Rgba<u8> = Rgba([255, 0, 0, 255]);
 const BLUE: Rgba<u8> = Rgba([0, 0, 255, 255]);
 
 /// 80x40: the left quarter red, the rest blue.
-fn sample() -> DynamicImage {
+pub fn sample() -> DynamicImage {
     RgbImage::from_fn(80, 40, |x, _| Rgb(if x < 20 { [255, 0, 0] } else { [0, 0, 255] })).into()
 }
 
-fn encode(image: &DynamicImage, format: ImageFormat) -> Vec<u8> {
+pub fn encode(image: &DynamicImage, format: ImageFormat) -> Vec<u8> {
     let mut output = Cursor::new(Vec::new());
     image.write_to(&mut output, format).unwrap();
     output.into_inner()
 }
 
-async fn read(server: &Server, query: &str, format: ImageFormat) -> RgbaImage {
+pub async fn read(server: &Server, query: &str, format: ImageFormat) -> RgbaImage {
     let answer = server.get(&format!("{FID}?{query}")).await;
     assert_eq!(answer.status, 200, "{query}: {}", answer.text());
     image::load_from_memory_with_format(&answer.body, format).unwrap().into_rgba8()
@@ -80,17 +80,40 @@ async fn every_format_is_resized_however_it_is_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rotated_photo_comes_out_upright() {
+async fn a_photo_is_cropped_as_it_is_shown_in_every_orientation() {
     let server = Server::start().await;
-    let mut photo = Vec::new();
-    let mut encoder = JpegEncoder::new(&mut photo);
-    let rotate_90 = b"MM\0*\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0\x06\0\0\0\0\0\0";
-    encoder.set_exif_metadata(rotate_90.to_vec()).unwrap();
-    sample().write_with_encoder(encoder).unwrap();
-    server.put(FID, &photo).await;
-    let image = read(&server, "width=20", ImageFormat::Jpeg).await;
-    assert_eq!(image.dimensions(), (20, 40));
-    assert!(image[(19, 0)][0] > 200 && image[(0, 39)][2] > 200);
+    let gradient: DynamicImage =
+        RgbImage::from_fn(80, 40, |x, y| Rgb([3 * x as u8, 6 * y as u8, 0])).into();
+    for number in 1..=8 {
+        let mut photo = Vec::new();
+        let mut encoder = JpegEncoder::new_with_quality(&mut photo, 95);
+        let exif = [b"MM\0*\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0", &[number][..], &[0; 6]];
+        encoder.set_exif_metadata(exif.concat()).unwrap();
+        gradient.write_with_encoder(encoder).unwrap();
+        server.put(FID, &photo).await;
+        let mut shown = gradient.clone();
+        shown.apply_orientation(Orientation::from_exif(number).unwrap());
+        let query = "crop_x1=2&crop_y1=8&crop_x2=22&crop_y2=38&width=10&format=png";
+        let image = read(&server, query, ImageFormat::Png).await;
+        assert_eq!(image.dimensions(), (10, 15));
+        let (found, expected) = (image[(2, 2)], shown.to_rgb8()[(7, 13)]);
+        let is_close = (0..2).all(|channel| found[channel].abs_diff(expected[channel]) < 10);
+        assert!(is_close, "orientation {number}: {found:?}, not {expected:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cached_thumbnail_does_not_outlive_its_file() {
+    let server = Server::start().await;
+    for (image, corner) in [(sample(), RED), (sample().fliph(), BLUE)] {
+        server.put(FID, &encode(&image, ImageFormat::Png)).await;
+        for _ in 0..2 {
+            assert_eq!(read(&server, "width=40", ImageFormat::Png).await[(0, 0)], corner);
+        }
+    }
+    assert_eq!(server.get("/3,01637037d7?width=40").await.status, 404);
+    server.delete(FID).await;
+    assert_eq!(server.get(&format!("{FID}?width=40")).await.status, 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,16 +130,18 @@ async fn what_cannot_be_done_is_refused() {
     let server = Server::start().await;
     let png = encode(&sample(), ImageFormat::Png);
     let mut huge = encode(&sample(), ImageFormat::Gif);
-    huge[6..10].copy_from_slice(&8000_u16.to_le_bytes().repeat(2));
+    huge[6..10].copy_from_slice(&9000_u16.to_le_bytes().repeat(2));
     for (data, query, status, reason) in [
         (&png[..], "width=-1", 400, "width"),
         (&png, "width=5&mode=tile", 400, "mode"),
+        (&png, "format=gif", 400, "jpeg, png or webp"),
+        (&png, "quality=0", 400, "1 to 100"),
         (&png, "crop_x1=5", 400, "crop_x2"),
         (&png, "crop_x2=81&crop_y2=1", 400, "80x40"),
         (&png, "width=5&height=4000000000", 413, "16384"),
         (&png[..60], "width=5", 400, "cannot resize"),
         (b"plain text", "width=5", 400, "not a JPEG"),
-        (&huge, "width=5", 413, "50 megapixels"),
+        (&huge, "width=5", 413, "70 megapixels"),
     ] {
         server.put(FID, data).await;
         let answer = server.get(&format!("{FID}?{query}")).await;

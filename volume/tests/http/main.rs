@@ -8,6 +8,7 @@ mod exact_bytes;
 mod generated;
 mod golden;
 mod harness;
+mod image_formats;
 mod images;
 mod manifests;
 mod pages;

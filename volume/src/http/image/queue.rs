@@ -1,27 +1,35 @@
 //! Bounds on image work in this process: requests that wait, images in progress, and results not yet sent.
 //!
 //! A source is loaded only once it has a worker, so a waiting request holds no more than an ordinary read.
+//! Results are cached under the needle's version, which a request learns only by passing the checks of a read.
 
-use std::{io, sync::LazyLock, time::Duration};
+use std::{
+    io,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use dulse_shared::{
     memory::Pool,
     wire::{Code, Problem},
 };
-use futures_util::{TryStreamExt, stream::BoxStream};
+use futures_util::TryStreamExt;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
-    time::timeout,
+    time::{Instant, timeout_at},
 };
 
 use super::{
-    render::{render, workers},
+    limits::{max_source_bytes, workers},
+    render::render,
     transform::{Transform, invalid},
 };
-use crate::io::{blocking::on_blocking_pool, gunzip};
+use crate::{
+    http::source::DataStream,
+    io::{blocking::on_blocking_pool, gunzip, recent::FifoCache, stored_needle::VersionId},
+};
 
-const MAX_SOURCE_BYTES: usize = 32 << 20;
 /// How long a request waits for a worker and for its source.
 pub(in crate::http) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
@@ -31,52 +39,92 @@ static WORKERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(workers())
 /// Limits the image requests in progress or waiting. The limit fits the thumbnails of a few gallery
 /// pages.
 static REQUESTS: Semaphore = Semaphore::const_new(256);
-static UNSENT_BYTES: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(Pool::Images.bytes() as usize));
+static UNSENT_BYTES: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(half_of_pool()));
+static RESULTS: LazyLock<FifoCache<(Source, Transform), Bytes>> =
+    LazyLock::new(|| FifoCache::new(half_of_pool()));
 
-/// Loads an image from the `len` stored bytes of `source`, and returns it cropped or resized.
+/// The unsent results and the cached ones share [`Pool::Images`].
+fn half_of_pool() -> usize {
+    Pool::Images.bytes() as usize / 2
+}
+
+/// Describes the stored data of an image.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::http) struct Source {
+    pub(in crate::http) version: VersionId,
+    pub(in crate::http) len: u64,
+    pub(in crate::http) is_gzipped: bool,
+}
+
+/// Returns an image as `transform` asks. Its `data` is opened only if the result is not cached.
 pub(in crate::http) async fn transformed(
-    source: BoxStream<'static, io::Result<Bytes>>,
-    len: u64,
-    is_gzipped: bool,
+    source: Source,
+    data: impl Future<Output = Result<DataStream, Problem>>,
     transform: Transform,
 ) -> Result<Bytes, Problem> {
-    if len > MAX_SOURCE_BYTES as u64 {
-        return Err(too_large());
-    }
-    let _request = REQUESTS.try_acquire().map_err(|_| overloaded())?;
-    let turn = async { (WORKERS.acquire().await, load(source, len as usize).await) };
-    let (worker, stored) = timeout(WAIT_LIMIT, turn).await.map_err(|_| overloaded())?;
-    let stored = stored.map_err(|error| {
-        Problem::new(Code::VolumeUnavailable, format!("cannot read the image: {error}"))
-    })?;
-    let rendered = on_blocking_pool(move || {
-        // The work holds the permit, because it continues even if the client disconnects.
-        let _worker = worker;
-        Ok(decompress(stored, is_gzipped).and_then(|source| render(source, transform)))
-    });
-    let data = rendered.await.map_err(|error| {
-        Problem::new(Code::Internal, format!("image processing failed: {error}"))
-    })??;
+    let data = match RESULTS.find(&(source, transform)) {
+        Some(cached) => Bytes::clone(&cached),
+        None => Box::pin(render_in_turn(source, data, transform)).await?,
+    };
     // A result that is larger than the pool takes the whole pool.
-    let bytes = Pool::Images.bytes().min(data.len() as u64);
+    let bytes = half_of_pool().min(data.len());
     let permit = UNSENT_BYTES.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
     Ok(Bytes::from_owner(UnsentImage { data, _permit: permit.map_err(|_| overloaded())? }))
 }
 
-async fn load(mut source: BoxStream<'static, io::Result<Bytes>>, len: usize) -> io::Result<Bytes> {
-    let mut data = Vec::with_capacity(len);
-    while let Some(piece) = source.try_next().await? {
-        data.extend_from_slice(&piece);
+async fn render_in_turn(
+    source: Source,
+    data: impl Future<Output = Result<DataStream, Problem>>,
+    transform: Transform,
+) -> Result<Bytes, Problem> {
+    if source.len > max_source_bytes() as u64 {
+        return Err(too_large());
     }
-    Ok(data.into())
+    let _request = REQUESTS.try_acquire().map_err(|_| overloaded())?;
+    let deadline = Instant::now() + WAIT_LIMIT;
+    let worker = timeout_at(deadline, WORKERS.acquire()).await.map_err(|_| overloaded())?;
+    // Another request may have rendered it during the wait.
+    if let Some(cached) = RESULTS.find(&(source, transform)) {
+        return Ok(Bytes::clone(&cached));
+    }
+    let stored = timeout_at(deadline, load(data, source.len as usize)).await;
+    let stored = stored.map_err(|_| overloaded())??;
+    let rendered = on_blocking_pool(move || {
+        // The work holds the permit, because it continues even if the client disconnects.
+        let _worker = worker;
+        let result = decompress(stored, source.is_gzipped).and_then(|it| render(it, transform));
+        Ok(result.map(|result| {
+            // The copy frees the spare capacity, which the cache would not count.
+            let result = Bytes::copy_from_slice(&result);
+            RESULTS.insert((source, transform), Arc::new(result.clone()), result.len());
+            result
+        }))
+    });
+    rendered.await.map_err(|error| {
+        Problem::new(Code::Internal, format!("image processing failed: {error}"))
+    })?
+}
+
+async fn load(
+    data: impl Future<Output = Result<DataStream, Problem>>,
+    len: usize,
+) -> Result<Bytes, Problem> {
+    let unreadable = |error: io::Error| {
+        Problem::new(Code::VolumeUnavailable, format!("cannot read the image: {error}"))
+    };
+    let mut pieces = data.await?;
+    let mut all = Vec::with_capacity(len);
+    while let Some(piece) = pieces.try_next().await.map_err(unreadable)? {
+        all.extend_from_slice(&piece);
+    }
+    Ok(all.into())
 }
 
 fn decompress(stored: Bytes, is_gzipped: bool) -> Result<Bytes, Problem> {
     if !is_gzipped || !gunzip::is_gzip(&stored) {
         return Ok(stored);
     }
-    let plain = gunzip::collect(&stored, MAX_SOURCE_BYTES);
+    let plain = gunzip::collect(&stored, max_source_bytes());
     plain
         .map_err(|error| invalid(format!("cannot decompress the image: {error}")))?
         .ok_or_else(too_large)
@@ -94,7 +142,7 @@ impl AsRef<[u8]> for UnsentImage {
 }
 
 fn too_large() -> Problem {
-    let text = format!("cannot resize or crop a file larger than {} MiB", MAX_SOURCE_BYTES >> 20);
+    let text = format!("cannot resize or crop a file larger than {} MiB", max_source_bytes() >> 20);
     Problem::new(Code::TooLarge, text)
 }
 
@@ -104,6 +152,7 @@ fn overloaded() -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use dulse_shared::id::{NeedleKey, Ts};
     use futures_util::{FutureExt, StreamExt, stream};
 
     use super::*;
@@ -112,9 +161,15 @@ mod tests {
     #[tokio::test]
     async fn requests_beyond_the_limits_are_refused_without_waiting() {
         let transform = Transform::parse(Query::new(Some("width=1"))).unwrap().unwrap();
-        let stalled = |len| Box::pin(transformed(stream::pending().boxed(), len, false, transform));
+        let stalled = |len| {
+            let key = NeedleKey::new(1).unwrap();
+            let version =
+                VersionId { volume: "1".parse().unwrap(), key, ts: Ts(1), len, checksum: 0 };
+            let source = Source { version, len, is_gzipped: false };
+            Box::pin(transformed(source, async { Ok(stream::pending().boxed()) }, transform))
+        };
         let refusal = |len| stalled(len).now_or_never().map(|result| result.unwrap_err().code);
-        assert_eq!(refusal(MAX_SOURCE_BYTES as u64 + 1), Some(Code::TooLarge));
+        assert_eq!(refusal(max_source_bytes() as u64 + 1), Some(Code::TooLarge));
         let mut waiting: Vec<_> = (0..256).map(|_| stalled(1)).collect();
         assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
         assert_eq!((refusal(1), WORKERS.available_permits()), (Some(Code::Overloaded), 0));

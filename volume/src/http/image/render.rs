@@ -1,148 +1,118 @@
 //! Decodes, crops, scales and encodes one image. Blocking.
 //!
-//! Sizes are checked against the header before any pixel is decoded. The result has the format of the source
-//! and none of its metadata, so the EXIF orientation is applied to the pixels.
+//! Sizes are checked against the header before any pixel is decoded. The result keeps the source's
+//! colour profile and none of its other metadata, so the EXIF orientation is applied to the pixels.
 
-use std::io::Cursor;
+use std::error::Error;
 
 use bytes::Bytes;
-use dulse_shared::{
-    memory::MemoryLimit,
-    wire::{Code, Problem},
+use dulse_shared::wire::Problem;
+use fast_image_resize::{
+    MulDiv, PixelTrait, ResizeAlg, ResizeOptions, Resizer,
+    images::TypedImage,
+    pixels::{U8x3, U8x4},
 };
-use image::{
-    DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, ImageResult, Limits,
-    codecs::{gif::GifEncoder, jpeg::JpegEncoder, png::PngEncoder, webp::WebPEncoder},
-    imageops::FilterType,
-    metadata::Orientation::{Rotate90, Rotate90FlipH, Rotate270, Rotate270FlipH},
+use image::{DynamicImage, ImageFormat, RgbImage, RgbaImage, metadata::Orientation};
+
+use super::{
+    decode::{Decoded, Opened, undecodable},
+    encode::encode,
+    limits::{MAX_SOURCE_MEGAPIXELS, max_decoded_megapixels},
+    metadata,
+    transform::{Plan, Size, Transform, invalid},
 };
-
-use super::transform::{Plan, Size, Transform, invalid};
-
-const MAX_SOURCE_MEGAPIXELS: u64 = 50;
-/// The share of the process's memory limit that each decoded megapixel requires. A worker holds at
-/// most two copies of 4 MB per megapixel, and so uses half of the limit.
-const LIMIT_BYTES_PER_MEGAPIXEL: u64 = 16 << 20;
-const MAX_WORKERS: u64 = 2;
-/// The memory that the Lanczos filter needs per pixel of its buffer, which has the source's width
-/// and the result's height.
-const FILTER_BYTES_PER_PIXEL: u64 = 16;
-/// The smallest side to which the box filter reduces an image, so that its 32-bit sums cannot
-/// overflow.
-const MIN_BOX_SIDE: u32 = 64;
-/// The GIF encoder's speed, from 1 to 30. Its default of 1 would train the palette on every pixel.
-const GIF_SPEED: i32 = 20;
-
-/// How many images of the largest size the memory limit allows at a time.
-pub(super) fn workers() -> usize {
-    (megapixels_in_memory() / MAX_SOURCE_MEGAPIXELS).clamp(1, MAX_WORKERS) as usize
-}
-
-fn megapixels_in_memory() -> u64 {
-    MemoryLimit::of_process().bytes() / LIMIT_BYTES_PER_MEGAPIXEL
-}
-
-fn max_source_megapixels() -> u64 {
-    megapixels_in_memory().min(MAX_SOURCE_MEGAPIXELS)
-}
-
-/// The size of the largest allowed source when decoded, at four bytes per pixel.
-fn max_decoded_bytes() -> u64 {
-    max_source_megapixels() * 4_000_000
-}
 
 pub(super) fn render(source: Bytes, transform: Transform) -> Result<Bytes, Problem> {
     let format = image::guess_format(&source).ok().filter(ImageFormat::reading_enabled);
     let format = format.ok_or_else(|| {
         invalid("cannot resize or crop: the file is not a JPEG, PNG, GIF or WebP image")
     })?;
-    let Some((mut image, Plan { region, result })) = decode(&source, format, transform)? else {
-        return Ok(source);
-    };
-    drop(source);
-    if region.size != (Size { width: image.width(), height: image.height() }) {
-        image = image.crop_imm(region.x, region.y, region.size.width, region.size.height);
+    let mut opened = Opened::new(&source, format)?;
+    let orientation = opened.orientation;
+    if opened.size.pixels() == 0 {
+        return Err(invalid("cannot resize or crop: the image is empty"));
     }
-    if result != region.size {
-        image = scale(image, result);
+    opened.size.check("the stored image", MAX_SOURCE_MEGAPIXELS)?;
+    let upright = opened.size.turned(orientation);
+    let plan = transform.plan(upright)?;
+    if plan.keeps(upright)
+        && transform.keeps_encoding(format)
+        && orientation == Orientation::NoTransforms
+        && let Some(stripped) = metadata::strip(source.clone(), format)
+    {
+        return Ok(stripped);
     }
-    encode(&image, format).map_err(problem)
-}
-
-/// Decodes the image as upright 8-bit RGB or RGBA, and plans its transformation. `None` if the
-/// transformation would change nothing.
-fn decode(
-    source: &[u8],
-    format: ImageFormat,
-    transform: Transform,
-) -> Result<Option<(DynamicImage, Plan)>, Problem> {
-    let mut limits = Limits::default();
-    limits.max_alloc = Some(max_decoded_bytes());
-    let mut reader = ImageReader::with_format(Cursor::new(source), format);
-    reader.limits(limits.clone());
-    let mut decoder = reader.into_decoder().map_err(problem)?;
-    let orientation = decoder.orientation().map_err(problem)?;
-    let size = match (orientation, decoder.dimensions()) {
-        (_, (0, _) | (_, 0)) => return Err(invalid("cannot resize or crop: the image is empty")),
-        (Rotate90 | Rotate270 | Rotate90FlipH | Rotate270FlipH, (height, width))
-        | (_, (width, height)) => Size { width, height },
-    };
-    size.check("the stored image", max_source_megapixels())?;
-    let Some(plan) = transform.plan(size)? else { return Ok(None) };
-    plan.result.check("the requested image", max_source_megapixels())?;
-    limits.reserve(decoder.total_bytes()).map_err(problem)?;
-    let image = DynamicImage::from_decoder(decoder).map_err(problem)?;
-    let mut image: DynamicImage =
-        if image.has_alpha() { image.into_rgba8().into() } else { image.into_rgb8().into() };
+    plan.result.check("the requested image", max_decoded_megapixels())?;
+    let plan = plan.as_stored(upright, orientation);
+    let profile = opened.profile.take();
+    let mut image = scale(opened.decode(plan.factor())?, plan).map_err(undecodable)?;
     image.apply_orientation(orientation);
-    Ok(Some((image, plan)))
+    let result_format = transform.format(format);
+    let result = encode(image, result_format, transform.quality(), profile);
+    let result = Bytes::from(result.map_err(undecodable)?);
+    if (format, result_format) != (ImageFormat::Png, ImageFormat::Png) {
+        return Ok(result);
+    }
+    Ok(metadata::with_png_colours(result.clone(), source).unwrap_or(result))
 }
 
-fn scale(mut image: DynamicImage, Size { width, height }: Size) -> DynamicImage {
-    // Premultiply by alpha, or the colour of transparent pixels would bleed into their neighbours.
-    map_colours(&mut image, |colour, alpha| (colour * alpha + 127) / 255);
-    // The cheap box filter does most of a large reduction.
-    let box_width = (2 * width).max(MIN_BOX_SIDE);
-    let box_height = (2 * height).max(MIN_BOX_SIDE);
-    if image.width() >= 2 * box_width && image.height() >= 2 * box_height {
-        image = image.thumbnail_exact(box_width, box_height);
-    }
-    let filter_bytes = u64::from(image.width()) * u64::from(height) * FILTER_BYTES_PER_PIXEL;
-    image = if filter_bytes <= max_decoded_bytes() {
-        image.resize_exact(width, height, FilterType::Lanczos3)
-    } else {
-        image.thumbnail_exact(width, height)
+fn scale(decoded: Decoded, Plan { region, result }: Plan) -> Result<DynamicImage, Box<dyn Error>> {
+    let Decoded { mut image, factor } = decoded;
+    let [left, top, width, height] = [region.x, region.y, region.size.width, region.size.height]
+        .map(|it| f64::from(it) * factor);
+    // Crop first, or the filter would mix in pixels from outside the region.
+    let covered = Size {
+        width: (left.fract() + width).ceil() as u32,
+        height: (top.fract() + height).ceil() as u32,
     };
-    map_colours(&mut image, |colour, alpha| (colour * 255 + alpha / 2) / alpha.max(1));
-    image
-}
-
-/// Replaces each colour channel with `map(colour, alpha)`. Does nothing if the image has no alpha
-/// channel.
-fn map_colours(image: &mut DynamicImage, map: impl Fn(u32, u32) -> u32) {
-    for pixel in image.as_mut_rgba8().into_iter().flat_map(|image| image.pixels_mut()) {
-        let [colours @ .., alpha] = &mut pixel.0;
-        for colour in colours {
-            *colour = u8::try_from(map((*colour).into(), (*alpha).into())).unwrap_or(u8::MAX);
-        }
+    if (covered.width, covered.height) != (image.width(), image.height()) {
+        image = image.crop_imm(left as u32, top as u32, covered.width, covered.height);
     }
+    if covered == result {
+        return Ok(image);
+    }
+    let options = ResizeOptions::new().crop(left.fract(), top.fract(), width, height);
+    let options = options.resize_alg(algorithm(covered, result)).use_alpha(false);
+    let has_alpha = image.has_alpha();
+    let pixels = image.into_bytes();
+    let Size { width, height } = result;
+    let scaled = if has_alpha {
+        let pixels = resize::<U8x4>(pixels, covered, result, &options)?;
+        RgbaImage::from_raw(width, height, pixels).map(DynamicImage::from)
+    } else {
+        let pixels = resize::<U8x3>(pixels, covered, result, &options)?;
+        RgbImage::from_raw(width, height, pixels).map(DynamicImage::from)
+    };
+    Ok(scaled.ok_or("the resized image has the wrong size")?)
 }
 
-fn encode(image: &DynamicImage, format: ImageFormat) -> ImageResult<Bytes> {
-    let mut output = Vec::new();
-    match format {
-        ImageFormat::Jpeg => image.write_with_encoder(JpegEncoder::new(&mut output)),
-        ImageFormat::Gif => {
-            image.write_with_encoder(GifEncoder::new_with_speed(&mut output, GIF_SPEED))
-        }
-        ImageFormat::WebP => image.write_with_encoder(WebPEncoder::new_lossless(&mut output)),
-        _ => image.write_with_encoder(PngEncoder::new(&mut output)),
-    }?;
-    Ok(output.into())
+/// Lanczos, unless its buffer is too large. That has one side of each image, and so exceeds both
+/// if a long strip is stretched the other way.
+fn algorithm(source: Size, result: Size) -> ResizeAlg {
+    let buffers = [Size { width: source.width, ..result }, Size { width: result.width, ..source }];
+    let fits = buffers.iter().all(|size| size.pixels() <= max_decoded_megapixels() * 1_000_000);
+    if fits { ResizeAlg::default() } else { ResizeAlg::Nearest }
 }
 
-fn problem(error: ImageError) -> Problem {
-    let code =
-        if matches!(error, ImageError::Limits(_)) { Code::TooLarge } else { Code::BadRequest };
-    Problem::new(code, format!("cannot resize or crop the image: {error}"))
+fn resize<P: PixelTrait>(
+    mut pixels: Vec<u8>,
+    size: Size,
+    result: Size,
+    options: &ResizeOptions,
+) -> Result<Vec<u8>, Box<dyn Error>> {
+    let mut output = vec![0; result.pixels() as usize * size_of::<P>()];
+    let mut source = TypedImage::<P>::from_buffer(size.width, size.height, &mut pixels)?;
+    let mut target = TypedImage::<P>::from_buffer(result.width, result.height, &mut output)?;
+    let alpha = MulDiv::new();
+    let has_alpha = alpha.is_supported(P::pixel_type());
+    // Premultiply by alpha, or the colour of transparent pixels would bleed into their neighbours.
+    // The resizer would do so in a copy.
+    if has_alpha {
+        alpha.multiply_alpha_inplace_typed(&mut source)?;
+    }
+    Resizer::new().resize_typed(&source, &mut target, options)?;
+    if has_alpha {
+        alpha.divide_alpha_inplace_typed(&mut target)?;
+    }
+    Ok(output)
 }

@@ -1,20 +1,31 @@
 //! The image parameters of a request, and what they mean for an image of a given size. Pure.
 
-use dulse_shared::wire::{Code, Problem};
+use std::{ffi::OsStr, os::unix::ffi::OsStrExt, path::Path};
 
-use crate::http::query::Query;
+use bytes::Bytes;
+use dulse_shared::wire::{Code, Problem};
+use image::{
+    ImageFormat,
+    metadata::Orientation::{
+        self, FlipHorizontal, FlipVertical, Rotate90, Rotate90FlipH, Rotate180, Rotate270,
+        Rotate270FlipH,
+    },
+};
+
+use crate::{format::NeedleMeta, http::query::Query};
 
 /// The maximum width or height of a source or a result, in pixels.
 pub(super) const MAX_SIDE: u32 = 16_384;
 const MAX_RESULT_MEGAPIXELS: u64 = 16;
+const DEFAULT_QUALITY: u8 = 75;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Size {
     pub(super) width: u32,
     pub(super) height: u32,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Region {
     pub(super) x: u32,
     pub(super) y: u32,
@@ -22,7 +33,7 @@ pub(super) struct Region {
 }
 
 /// How to resize an image when the requested aspect ratio differs from its own.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Mode {
     Stretch,
     /// Shrink to lie within the bounds.
@@ -31,14 +42,34 @@ enum Mode {
     Fill,
 }
 
-/// The crop and resize that a request asks for.
-#[derive(Clone, Copy, Debug)]
+/// A format that a request can ask for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Format {
+    Jpeg,
+    Png,
+    WebP,
+}
+
+impl From<Format> for ImageFormat {
+    fn from(format: Format) -> Self {
+        match format {
+            Format::Jpeg => Self::Jpeg,
+            Format::Png => Self::Png,
+            Format::WebP => Self::WebP,
+        }
+    }
+}
+
+/// The crop, size and encoding that a request asks for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::http) struct Transform {
     crop: Option<Region>,
     /// The requested width and height. A side of 0 is derived from the other, keeping the aspect
     /// ratio.
     bounds: Size,
     mode: Mode,
+    format: Option<Format>,
+    quality: Option<u8>,
 }
 
 /// A region of the source, and the size to scale it to.
@@ -49,7 +80,7 @@ pub(super) struct Plan {
 }
 
 impl Transform {
-    /// Parses the image parameters of a query. `None` if it asks for neither a size nor a crop.
+    /// Parses the image parameters of a query. `None` if it has none.
     pub(in crate::http) fn parse(query: Query<'_>) -> Result<Option<Self>, Problem> {
         if query.is_empty() {
             return Ok(None);
@@ -57,7 +88,9 @@ impl Transform {
         let width = pixels(query, "width")?;
         let height = pixels(query, "height")?;
         let crop = parse_crop(query)?;
-        if (width, height, crop) == (0, 0, None) {
+        let format = parse_format(query)?;
+        let quality = parse_quality(query)?;
+        if (width, height, crop, format, quality) == (0, 0, None, None, None) {
             return Ok(None);
         }
         let mode = match query.value("mode").unwrap_or_default().to_ascii_lowercase().as_str() {
@@ -67,12 +100,37 @@ impl Transform {
             "" => Mode::Stretch,
             other => return Err(invalid(format!("invalid mode {other:?}: expected fit or fill"))),
         };
-        Ok(Some(Self { crop, bounds: Size { width, height }, mode }))
+        Ok(Some(Self { crop, bounds: Size { width, height }, mode, format, quality }))
     }
 
-    /// Computes the region and size of the result for a non-empty source of this size. `None` if
-    /// the source already matches the request.
-    pub(super) fn plan(self, source: Size) -> Result<Option<Plan>, Problem> {
+    /// Changes the type and the extension in a file's metadata to those of the requested format.
+    pub(in crate::http) fn describe(self, meta: &mut NeedleMeta) {
+        let Some(format) = self.format.map(ImageFormat::from) else { return };
+        meta.mime = Some(Bytes::from_static(format.to_mime_type().as_bytes()));
+        if let Some(name) = &mut meta.name {
+            let path =
+                Path::new(OsStr::from_bytes(name)).with_extension(format.extensions_str()[0]);
+            *name = Bytes::copy_from_slice(path.as_os_str().as_bytes());
+        }
+    }
+
+    /// The format of the result, for a source of this format.
+    pub(super) fn format(self, source: ImageFormat) -> ImageFormat {
+        self.format.map_or(source, ImageFormat::from)
+    }
+
+    pub(super) fn quality(self) -> u8 {
+        self.quality.unwrap_or(DEFAULT_QUALITY)
+    }
+
+    /// Whether a source of this format is encoded as requested. PNG and GIF have no quality.
+    pub(super) fn keeps_encoding(self, source: ImageFormat) -> bool {
+        let is_lossless = matches!(source, ImageFormat::Png | ImageFormat::Gif);
+        self.format(source) == source && (self.quality.is_none() || is_lossless)
+    }
+
+    /// Computes the region and size of the result for a non-empty source of this size.
+    pub(super) fn plan(self, source: Size) -> Result<Plan, Problem> {
         let whole = Region { x: 0, y: 0, size: source };
         let region = self.crop.unwrap_or(whole);
         let Size { width, height } = source;
@@ -80,11 +138,10 @@ impl Transform {
             return Err(invalid(format!("the crop area lies outside the {width}x{height} image")));
         }
         let plan = self.scale(region);
-        if (plan.region, plan.result) == (whole, source) {
-            return Ok(None);
+        if !plan.keeps(source) {
+            plan.result.check("the requested image", MAX_RESULT_MEGAPIXELS)?;
         }
-        plan.result.check("the requested image", MAX_RESULT_MEGAPIXELS)?;
-        Ok(Some(plan))
+        Ok(plan)
     }
 
     fn scale(self, region: Region) -> Plan {
@@ -107,7 +164,46 @@ impl Transform {
     }
 }
 
+impl Plan {
+    /// Whether the result has exactly the pixels of a source of this size.
+    pub(super) fn keeps(self, source: Size) -> bool {
+        self.region.size == source && self.result == source
+    }
+
+    /// The larger of the factors by which the region's sides are scaled.
+    pub(super) fn factor(self) -> f64 {
+        let Self { region, result } = self;
+        let horizontal = f64::from(result.width) / f64::from(region.size.width);
+        horizontal.max(f64::from(result.height) / f64::from(region.size.height))
+    }
+
+    /// Converts a plan for the `upright` image into one for its stored pixels, so that only the
+    /// result has to be turned.
+    pub(super) fn as_stored(self, upright: Size, orientation: Orientation) -> Self {
+        let Region { mut x, mut y, size } = self.region;
+        if matches!(orientation, FlipHorizontal | Rotate180 | Rotate90 | Rotate270FlipH) {
+            x = upright.width - x - size.width;
+        }
+        if matches!(orientation, FlipVertical | Rotate180 | Rotate270 | Rotate270FlipH) {
+            y = upright.height - y - size.height;
+        }
+        let corner = Size { width: x, height: y }.turned(orientation);
+        let region = Region { x: corner.width, y: corner.height, size: size.turned(orientation) };
+        Self { region, result: self.result.turned(orientation) }
+    }
+}
+
 impl Size {
+    /// Swaps the sides if `orientation` turns the image by a quarter.
+    pub(super) fn turned(self, orientation: Orientation) -> Self {
+        match orientation {
+            Rotate90 | Rotate270 | Rotate90FlipH | Rotate270FlipH => {
+                Self { width: self.height, height: self.width }
+            }
+            _ => self,
+        }
+    }
+
     pub(super) fn pixels(self) -> u64 {
         u64::from(self.width) * u64::from(self.height)
     }
@@ -131,6 +227,23 @@ impl Size {
         let factor = (f64::from(bounds.width) / width).min(f64::from(bounds.height) / height);
         let scaled = |side: f64| ((side * factor).round() as u32).max(1);
         Self { width: scaled(width), height: scaled(height) }
+    }
+}
+
+fn parse_format(query: Query<'_>) -> Result<Option<Format>, Problem> {
+    match query.value("format").unwrap_or_default().to_ascii_lowercase().as_str() {
+        "" => Ok(None),
+        "jpeg" | "jpg" => Ok(Some(Format::Jpeg)),
+        "png" => Ok(Some(Format::Png)),
+        "webp" => Ok(Some(Format::WebP)),
+        other => Err(invalid(format!("invalid format {other:?}: expected jpeg, png or webp"))),
+    }
+}
+
+fn parse_quality(query: Query<'_>) -> Result<Option<u8>, Problem> {
+    match query.parsed("quality") {
+        Ok(quality @ (None | Some(1..=100))) => Ok(quality),
+        _ => Err(invalid("invalid quality: expected a number from 1 to 100")),
     }
 }
 
@@ -171,7 +284,8 @@ mod tests {
             height in prop_oneof![1..4_u32, 1..=MAX_SIDE],
         ) {
             if let Ok(Some(asked)) = Transform::parse(Query::new(Some(&query)))
-                && let Ok(Some(Plan { region, result })) = asked.plan(Size { width, height })
+                && let Ok(plan @ Plan { region, result }) = asked.plan(Size { width, height })
+                && !plan.keeps(Size { width, height })
             {
                 prop_assert!(region.size.pixels() > 0);
                 prop_assert!(region.x.checked_add(region.size.width).unwrap() <= width);

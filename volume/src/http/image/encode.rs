@@ -1,0 +1,90 @@
+//! Encodes 8-bit RGB or RGBA pixels, with no metadata but their colour profile. Blocking.
+
+use std::error::Error;
+
+use image::{
+    DynamicImage, ImageEncoder, ImageFormat, Rgb, RgbImage,
+    codecs::{
+        gif::GifEncoder,
+        png::{CompressionType, FilterType, PngEncoder},
+    },
+};
+use image_webp::{EncoderParams, WebPEncoder};
+use jpeg_encoder::ChromaSubsamplingMethod;
+
+/// The GIF encoder's speed, from 1 to 30. Its default of 1 would train the palette on every pixel.
+const GIF_SPEED: i32 = 20;
+
+type Encoded = Result<Vec<u8>, Box<dyn Error>>;
+
+/// Encodes `image`. `quality` applies to the lossy formats.
+pub(super) fn encode(
+    image: DynamicImage,
+    format: ImageFormat,
+    quality: u8,
+    profile: Option<Vec<u8>>,
+) -> Encoded {
+    match format {
+        ImageFormat::Jpeg => jpeg(&on_white(image), quality, profile),
+        ImageFormat::WebP => webp(&image, quality, profile),
+        ImageFormat::Gif => gif(image),
+        _ => png(&image, profile),
+    }
+}
+
+fn jpeg(image: &RgbImage, quality: u8, profile: Option<Vec<u8>>) -> Encoded {
+    let mut output = Vec::new();
+    let mut encoder = jpeg_encoder::Encoder::new(&mut output, quality);
+    encoder.set_chroma_subsampling_method(ChromaSubsamplingMethod::Average);
+    if let Some(profile) = profile {
+        encoder.add_icc_profile(&profile)?;
+    }
+    let width = image.width().try_into()?;
+    let height = image.height().try_into()?;
+    encoder.encode(image, width, height, jpeg_encoder::ColorType::Rgb)?;
+    Ok(output)
+}
+
+/// Puts a transparent image on a white background.
+fn on_white(image: DynamicImage) -> RgbImage {
+    let DynamicImage::ImageRgba8(image) = image else { return image.into_rgb8() };
+    RgbImage::from_fn(image.width(), image.height(), |x, y| {
+        let [colours @ .., alpha] = image[(x, y)].0.map(u32::from);
+        Rgb(colours.map(|colour| (255 - (255 - colour) * alpha / 255) as u8))
+    })
+}
+
+fn webp(image: &DynamicImage, quality: u8, profile: Option<Vec<u8>>) -> Encoded {
+    let mut output = Vec::new();
+    let mut encoder = WebPEncoder::new(&mut output);
+    let mut params = EncoderParams::default();
+    params.use_lossy = true;
+    params.lossy_quality = quality;
+    encoder.set_params(params);
+    encoder.set_icc_profile(profile.unwrap_or_default());
+    let colours =
+        if image.has_alpha() { image_webp::ColorType::Rgba8 } else { image_webp::ColorType::Rgb8 };
+    encoder.encode(image.as_bytes(), image.width(), image.height(), colours)?;
+    Ok(output)
+}
+
+fn gif(mut image: DynamicImage) -> Encoded {
+    // A GIF's pixel is transparent or opaque. The encoder would make even the faintest one opaque.
+    for pixel in image.as_mut_rgba8().into_iter().flat_map(|image| image.pixels_mut()) {
+        pixel.0 = if pixel[3] < 128 { [0; 4] } else { [pixel[0], pixel[1], pixel[2], u8::MAX] };
+    }
+    let mut output = Vec::new();
+    image.write_with_encoder(GifEncoder::new_with_speed(&mut output, GIF_SPEED))?;
+    Ok(output)
+}
+
+fn png(image: &DynamicImage, profile: Option<Vec<u8>>) -> Encoded {
+    let mut output = Vec::new();
+    let mut encoder =
+        PngEncoder::new_with_quality(&mut output, CompressionType::Fast, FilterType::Adaptive);
+    if let Some(profile) = profile {
+        encoder.set_icc_profile(profile)?;
+    }
+    image.write_with_encoder(encoder)?;
+    Ok(output)
+}
