@@ -110,7 +110,7 @@ pub(crate) fn volume_config(dir: &Path, master: &Master) -> VolumeServerConfig {
         options: VolumeOptions::default(),
         routine: Routine {
             scrub_interval: None,
-            scrub_bytes_per_sec: NonZeroU64::MAX,
+            scrub_bytes_per_sec: Some(NonZeroU64::MAX),
             quiet_after_start: Duration::ZERO,
             garbage_threshold: None,
         },

@@ -85,8 +85,8 @@ pub struct Routine {
     /// The time within which every volume is scrubbed. If `None`, volumes are scrubbed only on
     /// request.
     pub scrub_interval: Option<Duration>,
-    /// The scrub rate limit per disk, in bytes per second.
-    pub scrub_bytes_per_sec: NonZeroU64,
+    /// The scrub rate limit per disk, in bytes per second. `None` lets the server choose.
+    pub scrub_bytes_per_sec: Option<NonZeroU64>,
     /// How long automatic scrubs and vacuums wait after the server starts.
     pub quiet_after_start: Duration,
     /// The garbage ratio, between 0 and 1, above which a volume is vacuumed. `None` vacuums only on

@@ -72,7 +72,7 @@ impl SimulatedServer {
             max_needle_bytes: 256 << 20,
             routine: Routine {
                 scrub_interval: None,
-                scrub_bytes_per_sec: UNLIMITED,
+                scrub_bytes_per_sec: Some(UNLIMITED),
                 quiet_after_start: Duration::ZERO,
                 garbage_threshold: None,
             },

@@ -39,7 +39,7 @@ impl Server {
         let (store, jobs) = open(disk, &Clock::System);
         let routine = Routine {
             scrub_interval: None,
-            scrub_bytes_per_sec: NonZeroU64::new(scrub_bytes_per_sec).unwrap(),
+            scrub_bytes_per_sec: NonZeroU64::new(scrub_bytes_per_sec),
             quiet_after_start: Duration::ZERO,
             garbage_threshold: None,
         };

@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     BadSectors, SectorDisk, VolumeName,
+    client_use::ClientUse,
     dirty::DirtyVolumes,
     file::{Disk, Lock, durable_replace, read_small_file},
     space::DirSpace,
@@ -123,6 +124,7 @@ fn remedy(error: &io::Error) -> &'static str {
 pub struct DataDir {
     files: Arc<dyn Disk>,
     pub(crate) bad_sectors: Arc<BadSectors>,
+    pub(crate) clients: ClientUse,
     path: PathBuf,
     disk: DiskType,
     /// The contents of the identity file. Heartbeats read them, so this lock is never held during
@@ -194,6 +196,7 @@ impl DataDir {
             space: Arc::new(space),
             failing_since: Mutex::default(),
             failure: OnceLock::new(),
+            clients: ClientUse::default(),
             mean_sync: AtomicU64::default(),
             dirty: Arc::default(),
             lock: Mutex::new(lock),
@@ -355,6 +358,7 @@ impl DataDir {
 
     /// Records the latency of a sync.
     pub fn note_sync(&self, took: Duration) {
+        self.clients.note_use();
         let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let mean = self.mean_sync.load(Ordering::Relaxed);
         self.mean_sync.store(mean - mean / 8 + took / 8, Ordering::Relaxed);

@@ -14,6 +14,7 @@
 
 mod bad_sectors;
 mod capacity;
+mod client_use;
 mod data_dir;
 mod direct_writer;
 mod dirty;

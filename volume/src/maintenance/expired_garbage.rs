@@ -101,7 +101,7 @@ mod tests {
         let volume = create_empty(&store, "2h".parse().unwrap());
         let routine = Routine {
             scrub_interval: None,
-            scrub_bytes_per_sec: NonZeroU64::MAX,
+            scrub_bytes_per_sec: Some(NonZeroU64::MAX),
             quiet_after_start: Duration::ZERO,
             garbage_threshold: Some(0.3),
         };

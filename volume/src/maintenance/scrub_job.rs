@@ -11,7 +11,7 @@ use dulse_shared::{
 
 use super::{
     scrub_file::{ScrubFile, ScrubRecord},
-    scrub_schedule::{Candidate, due},
+    scrub_schedule::{Candidate, due, rate},
     wear::WearCounter,
     worker::{Job, Worker},
 };
@@ -26,12 +26,12 @@ impl Worker {
     pub(super) fn restore(&self) {
         *self.file.lock() = ScrubFile::read(&**self.dir.files(), self.dir.path());
         *self.wear.lock() = WearCounter::resume(self.file.lock().wear);
+        let pacer = Pacer::new(scrub_rate(self));
         for volume in self.volumes() {
             let Some(record) = self.file.lock().record(volume.id()).cloned() else { continue };
             let ScrubRecord { completed_at_secs, findings, more_findings, .. } = record;
             let keys: Vec<NeedleKey> = findings.iter().filter_map(|finding| finding.key).collect();
             volume.scrubbed().restore(completed_at_secs, findings, more_findings);
-            let pacer = Pacer::new(self.routine.scrub_bytes_per_sec);
             let pace = |bytes| self.pause(pacer.wait(bytes, self.clock.boot()));
             volume.scrub_needles(&keys, &pace);
             volume.ask_to_mend(None);
@@ -83,9 +83,17 @@ impl Worker {
         is_wanted: &(dyn Fn() -> bool + Sync),
     ) -> Option<ScrubFindings> {
         let pacer = Pacer::new(rate);
+        let pause = |bytes| {
+            let now = self.clock.boot();
+            let is_asked_for = self.state.lock().running.last().is_some_and(|job| job.is_asked_for);
+            if is_asked_for && self.routine.scrub_bytes_per_sec.is_none() {
+                self.dir.clients.pause_if_busy(now, || pacer.wait(bytes, now))
+            } else {
+                pacer.wait(bytes, now)
+            }
+        };
         let step = |bytes| {
-            let goes_on =
-                is_wanted() && self.step(volume, bytes, || pacer.wait(bytes, self.clock.boot()));
+            let goes_on = is_wanted() && self.step(volume, bytes, || pause(bytes));
             self.metrics.bytes.inc_by(if goes_on { bytes } else { 0 });
             goes_on
         };
@@ -109,6 +117,12 @@ impl Worker {
             tracing::warn!("cannot save the scrub results in {dir}: {error}");
         }
     }
+}
+
+/// The rate of the worker's scrubs, in bytes per second.
+pub(super) fn scrub_rate(worker: &Worker) -> NonZeroU64 {
+    let all_bytes = worker.volumes().iter().map(|volume| volume.report().logical_bytes()).sum();
+    rate(&worker.routine, all_bytes)
 }
 
 fn record_result(worker: &Worker, volume: &Volume, findings: &ScrubFindings) {

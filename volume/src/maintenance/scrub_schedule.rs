@@ -4,9 +4,16 @@
 //! configured rate, so each volume is due that much earlier. The last one is then on time, whatever
 //! the order.
 
+use std::num::NonZeroU64;
+
 use dulse_shared::id::VolumeId;
 
 use crate::config::Routine;
+
+/// The lowest scrub rate in bytes per second, unless the operator has set one.
+pub(super) const BASE_RATE: NonZeroU64 = NonZeroU64::new(20 << 20).expect("a rate is not zero");
+/// The highest rate that is derived from the interval. A hard disk is no faster.
+const MAX_DERIVED_RATE: u64 = 200 << 20;
 
 /// The facts about a volume that decide when it is scrubbed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,11 +24,19 @@ pub(super) struct Candidate {
     pub(super) size_bytes: u64,
 }
 
+/// The scrub rate of a disk with `all_bytes` in its volumes. By default a pass over the disk takes at
+/// most three quarters of the interval, which leaves time for vacuums and restarts.
+pub(super) fn rate(routine: &Routine, all_bytes: u64) -> NonZeroU64 {
+    let pass_secs = routine.scrub_interval.map_or(u64::MAX, |it| (it.as_secs() / 4 * 3).max(1));
+    let needed = NonZeroU64::new(all_bytes.div_ceil(pass_secs).min(MAX_DERIVED_RATE));
+    routine.scrub_bytes_per_sec.or(needed.max(Some(BASE_RATE))).unwrap_or(BASE_RATE)
+}
+
 /// The volume whose scrub is most overdue at `now_secs`, if any is due.
 pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) -> Option<VolumeId> {
     let interval_secs = routine.scrub_interval?.as_secs();
     let all_bytes: u64 = candidates.iter().map(|candidate| candidate.size_bytes).sum();
-    let all_secs = all_bytes / routine.scrub_bytes_per_sec;
+    let all_secs = all_bytes / rate(routine, all_bytes);
     let age_secs = interval_secs.saturating_sub(all_secs);
     // A scrub that seems to lie in the future counts as none. Otherwise a clock that was set back
     // would postpone the next one by as much.
@@ -52,7 +67,7 @@ mod tests {
         let candidates: Vec<_> = volumes.iter().map(candidate).collect();
         let routine = Routine {
             scrub_interval: days.map(|days| Duration::from_secs(days * DAY)),
-            scrub_bytes_per_sec: NonZeroU64::new(1000).unwrap(),
+            scrub_bytes_per_sec: NonZeroU64::new(1000),
             quiet_after_start: Duration::ZERO,
             garbage_threshold: None,
         };
@@ -89,5 +104,20 @@ mod tests {
         assert_eq!(due_of(&[(1, NOW, 8), (2, ahead, 8), (3, ahead, 8)], Some(14)), Some(2));
         assert_eq!(due_of(&[(1, NOW, 8), (2, NOW, 8), (3, ahead, 8)], Some(14)), Some(3));
         assert_eq!(due_of(&[(1, NOW, 8), (2, NOW, 8), (3, NOW, 8)], Some(14)), None);
+    }
+
+    #[test]
+    fn a_large_disk_is_scrubbed_within_the_interval_by_default() {
+        let interval = std::time::Duration::from_secs(14 * 86_400);
+        let mut routine = Routine {
+            scrub_interval: Some(interval),
+            scrub_bytes_per_sec: None,
+            quiet_after_start: interval,
+            garbage_threshold: None,
+        };
+        assert_eq!([rate(&routine, 0), rate(&routine, 1 << 40)], [BASE_RATE; 2]);
+        assert!((100 << 40) / rate(&routine, 100 << 40) < interval.as_secs());
+        routine.scrub_bytes_per_sec = NonZeroU64::new(5);
+        assert_eq!(rate(&routine, 100 << 40).get(), 5);
     }
 }

@@ -19,6 +19,7 @@ use super::{
     expired_garbage::{Estimates, is_first_member},
     metrics::{ScrubMetrics, VacuumMetrics},
     presence,
+    scrub_schedule::BASE_RATE,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
     verification_job,
     worker::Worker,
@@ -28,6 +29,9 @@ use crate::{
     engine::{base::base_of, scrub::bytes_to_scrub, volume::Volume},
     store::{Store, has_displaced_files, restore_files},
 };
+
+/// How long after a scrub its findings count as under repair.
+const REPAIR_WAIT_SECS: u64 = 10;
 
 /// The scheduler of a server's scrubs and vacuums, with one worker per data directory. Cheap to
 /// clone.
@@ -44,7 +48,11 @@ impl Maintenance {
         let metrics = (ScrubMetrics::register(metrics), VacuumMetrics::register(metrics));
         let worker = |dir| Worker::new(dir, store.clone(), routine, clock.clone(), metrics.clone());
         let workers = store.data_dirs().iter().cloned().map(worker).map(Arc::new).collect();
-        Self { store, workers, scrub_bytes_per_sec: routine.scrub_bytes_per_sec }
+        Self {
+            store,
+            workers,
+            scrub_bytes_per_sec: routine.scrub_bytes_per_sec.unwrap_or(BASE_RATE),
+        }
     }
 
     /// The rate at which background work reads one disk, in bytes per second.
@@ -150,8 +158,17 @@ impl Maintenance {
 
     fn scrub_of(&self, volume: &Volume) -> VolumeScrub {
         let job = self.job_of(volume, JobKind::Scrub);
-        let last = volume.scrubbed().summary();
+        let scrubbed = volume.scrubbed();
+        let last = scrubbed.summary();
+        let config = volume.config();
+        let is_repairable =
+            config.members.len() > 1 && config.coding.is_none() && !scrubbed.has_overflowed();
+        let needles = last.findings.as_slice().iter().filter(|it| it.key.is_some()).count();
+        let left = scrubbed.bad_needle_count();
+        let age_secs = self.store.shared().clock.wall_secs().saturating_sub(last.completed_at_secs);
         VolumeScrub {
+            repaired: if is_repairable { needles.saturating_sub(left) as u64 } else { 0 },
+            is_repairing: is_repairable && left > 0 && age_secs < REPAIR_WAIT_SECS,
             job: VolumeJob { completed: last.completed, ..job },
             completed_at_secs: last.completed_at_secs,
             findings: last.findings.as_slice().to_vec(),

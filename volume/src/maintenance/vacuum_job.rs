@@ -35,8 +35,8 @@ use crate::{
     store::ReportTable,
 };
 
-/// The sleep after each step of a vacuum, as a multiple of the step's duration. It leaves most of a
-/// busy disk and CPU to clients.
+/// The sleep after each step of a vacuum, as a multiple of the step's duration, while clients use
+/// the disk. It leaves most of the disk and CPU to them.
 const REST_PER_STEP: u32 = 3;
 /// The maximum sleep after a step of a vacuum, because a step may be slow only because the disk was
 /// busy.
@@ -210,6 +210,7 @@ impl Worker {
             // With little free space, clients are waiting for the vacuum, so it sleeps less.
             let factor = if self.dir.is_short() { 1 } else { REST_PER_STEP };
             let rest = (self.clock.since(step_began) * factor).min(MAX_REST);
+            let rest = self.dir.clients.pause_if_busy(self.clock.boot(), || rest);
             let goes_on = self.step(volume, bytes, || rest);
             step_began = self.clock.boot();
             goes_on

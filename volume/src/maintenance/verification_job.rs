@@ -10,6 +10,7 @@ use dulse_shared::{
 
 use super::{
     expired_garbage::is_first_member,
+    scrub_job::scrub_rate,
     verifications::{Corruption, Order},
     worker::Worker,
 };
@@ -50,7 +51,7 @@ pub(super) fn verify_next(worker: &Worker) -> bool {
     let mut state = worker.state.lock();
     let Some(id) = state.verifications.begin() else { return false };
     worker.begin(&mut state, (JobKind::Scrub, id), true);
-    let rate = worker.routine.scrub_bytes_per_sec;
+    let rate = scrub_rate(worker);
     let rate = state.verification_rate.map_or(rate, |ordered| ordered.max(rate));
     drop(state);
     let volume = worker.store.volume(id).filter(|volume| worker.has(volume));

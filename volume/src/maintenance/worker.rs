@@ -19,6 +19,7 @@ use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
     retry_schedule::RetrySchedule,
     scrub_file::ScrubFile,
+    scrub_job::scrub_rate,
     vacuum_job::Vacuums,
     verification_job::verify_next,
     verifications::Verifications,
@@ -204,9 +205,7 @@ impl Worker {
         let volume = self.store.volume(volume).filter(|volume| self.has(volume));
         if let Some(volume) = volume {
             match kind {
-                JobKind::Scrub => {
-                    drop(self.scrub(&volume, self.routine.scrub_bytes_per_sec, &|| true))
-                }
+                JobKind::Scrub => drop(self.scrub(&volume, scrub_rate(self), &|| true)),
                 JobKind::Vacuum => self.vacuum(&volume),
             }
         }

@@ -41,7 +41,7 @@ fn id(id: u32) -> VolumeId {
 fn routine(interval: Option<Duration>, bytes_per_sec: u64) -> Routine {
     Routine {
         scrub_interval: interval,
-        scrub_bytes_per_sec: NonZeroU64::new(bytes_per_sec).unwrap(),
+        scrub_bytes_per_sec: NonZeroU64::new(bytes_per_sec),
         quiet_after_start: Duration::ZERO,
         garbage_threshold: None,
     }

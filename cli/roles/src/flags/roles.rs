@@ -291,9 +291,10 @@ pub struct StoreArgs {
         value_parser = parse_interval
     )]
     pub(crate) scrub_interval: Duration,
-    /// Scrub rate limit per disk, in bytes per second.
-    #[arg(long, value_name = "SIZE", env = "DULSE_SCRUB_RATE", default_value = "20MB", value_parser = parse_rate)]
-    pub(crate) scrub_rate: NonZeroU64,
+    /// Scrub rate limit per disk, in bytes per second [default: 20MB, or more if --scrub-interval needs it;
+    /// none for a scrub on command while no client uses the disk].
+    #[arg(long, value_name = "SIZE", env = "DULSE_SCRUB_RATE", value_parser = parse_rate)]
+    pub(crate) scrub_rate: Option<NonZeroU64>,
     /// Garbage ratio above which a volume is vacuumed; 1 disables automatic vacuum.
     #[arg(
         long,
