@@ -416,7 +416,7 @@ async fn a_file_is_put_and_got_and_the_copy_is_an_ordinary_file() {
         assign: AssignOptions::default(),
         json: false,
     };
-    assert_eq!(calls::put(&client, &request).await.unwrap(), Outcome::Partial);
+    assert_eq!(calls::put(&client, &request, &Default::default()).await.unwrap(), Outcome::Partial);
     let fid = "7,010000abcd".parse().unwrap();
     std::fs::write(&copy, "an older file").unwrap();
     calls::get(&client, &request_into(fid, &copy)).await.unwrap();

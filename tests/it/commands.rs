@@ -360,6 +360,56 @@ fn the_free_space_of_a_disk_that_two_servers_share_counts_once() {
 }
 
 #[test]
+fn put_names_and_counts_a_link_to_a_directory() {
+    let desk = Desk::new();
+    std::fs::create_dir(desk.scratch.path().join("tree")).unwrap();
+    desk.write("tree/a", b"a");
+    std::os::unix::fs::symlink(".", desk.scratch.path().join("tree/link")).unwrap();
+    let stored = desk.refusal_of(&["put", "-r", "tree"], 1, &["not followed", "1 file: tree/link"]);
+    assert_eq!(stored.lines().count(), 1);
+}
+
+#[test]
+fn an_interrupted_put_prints_every_file_that_it_has_stored() {
+    let desk = Desk::new();
+    (0..5_000).for_each(|n| desk.write(&n.to_string(), b"a"));
+    let args = ["put", "-r", desk.scratch.path().to_str().unwrap()].map(str::to_owned).into();
+    let master = ("DULSE_MASTER".to_owned(), desk.server.master_address());
+    let mut put = Process::new(tempfile::tempdir().unwrap(), args).envs(vec![master]);
+    put.spawn();
+    eventually("an upload", Duration::from_secs(30), || put.stdout().lines().next().map(drop));
+    put.signal(Signal::INT);
+    put.wait_for_exit();
+    assert_eq!(put.stdout().lines().count() as i64, live_needles(&desk.server));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_long_command_outlasts_a_slow_connection() {
+    let mut secret = tempfile::NamedTempFile::new().unwrap();
+    std::io::Write::write_all(&mut secret, &[b'7'; 64]).unwrap();
+    let flag = format!("--cluster-secret-file={}", secret.path().display());
+    let server = Server::builder().flag(&flag).start();
+    let mut rebuild = dulse();
+    rebuild.args(["s3", "rebuild", &flag]).env("DULSE_MASTER", server.master_address());
+    let output = std::thread::scope(|scope| {
+        let command = scope.spawn(|| run(&mut rebuild));
+        // Each pause outlasts the time that servers allow each other for a TLS handshake.
+        while !command.is_finished() {
+            server.signal(Signal::STOP);
+            std::thread::sleep(Duration::from_millis(1_200));
+            server.signal(Signal::CONT);
+            std::thread::sleep(Duration::from_millis(300));
+        }
+        command.join().unwrap()
+    });
+    assert!(
+        !String::from_utf8_lossy(&output.stderr).contains("connection timed out"),
+        "{output:?}"
+    );
+}
+
+#[test]
 fn put_refuses_an_s3_url_before_it_uploads_anything() {
     let output = run(dulse().args(["put", "README.md", "s3://photos/", "--master", "127.0.0.1:1"]));
     assert_eq!(output.status.code(), Some(2));

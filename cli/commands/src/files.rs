@@ -1,6 +1,9 @@
 //! The commands that upload, download, delete and look up files through the fid API.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::Args;
 use dulse_cli_roles::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};
@@ -9,9 +12,14 @@ use dulse_shared::{
     id::{Collection, Fid, ReplicaPlacement, Ttl},
     process::{Exit, Signals},
 };
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::runtime::to_exit;
 use crate::calls;
+
+/// How long the uploads in progress may take after a signal, unless a second one arrives.
+const FINISH_LIMIT: Duration = Duration::from_secs(10);
 
 /// Upload files and print their fids.
 #[derive(Debug, Args)]
@@ -51,10 +59,22 @@ impl PutArgs {
     pub async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
         let client = self.master.connect_for_files()?;
         let request = self.request()?;
+        let interrupted = CancellationToken::new();
+        let mut uploads = Box::pin(calls::put(&client, &request, &interrupted));
         let outcome = tokio::select! {
-            outcome = calls::put(&client, &request) => to_exit(outcome),
-            code = signals.next() => Err(Exit::Interrupted(code)),
+            outcome = &mut uploads => to_exit(outcome),
+            code = signals.next() => {
+                interrupted.cancel();
+                tokio::select! {
+                    _ = &mut uploads => {}
+                    _ = timeout(FINISH_LIMIT, signals.next()) => {
+                        eprintln!("uploads were cut off, and may be stored: see `dulse ls --since 10m`");
+                    }
+                }
+                Err(Exit::Interrupted(code))
+            }
         };
+        drop(uploads);
         let left = client.delete_leftovers().await;
         if !left.is_empty() {
             let fids: Vec<String> = left.iter().map(ToString::to_string).collect();

@@ -28,6 +28,8 @@ use crate::error::ClientError;
 /// The compressed bytes to process in one step. This bounds memory, because gzip expands data by up
 /// to about 1,000 times.
 const UNPACK_BYTES: usize = 8 << 10;
+/// The most memory that is reserved on the strength of a response's declared length.
+const MAX_RESERVED_BYTES: u64 = 64 << 20;
 
 /// A streaming download of one needle or chunked file.
 #[derive(Debug)]
@@ -126,7 +128,7 @@ impl Download {
             Err(error) => failed(CallError::Broken(error.to_string())).into(),
         };
         let chunk = received.transpose().map_err(broken)?;
-        if let Some(chunk) = &chunk {
+        if let (Some(chunk), Some(_)) = (&chunk, self.info.crc) {
             self.arrived_crc = crc32c::crc32c_append(self.arrived_crc, chunk);
         }
         Ok(chunk)
@@ -177,7 +179,8 @@ impl Download {
 
     /// Reads the whole needle into memory. Fails if it exceeds `limit` bytes.
     pub async fn into_bytes(mut self, limit: u64) -> Result<Bytes, ClientError> {
-        let mut all = Vec::new();
+        let expected = self.size().unwrap_or(0).min(limit).min(MAX_RESERVED_BYTES);
+        let mut all = Vec::with_capacity(expected as usize);
         while let Some(chunk) = self.chunk().await? {
             if all.len() as u64 + chunk.len() as u64 > limit {
                 return Err(ClientError::OverLimit { fid: self.fid, limit });

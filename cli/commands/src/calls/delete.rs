@@ -2,9 +2,13 @@
 
 use dulse_client::files::client::Client;
 use dulse_shared::id::Fid;
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 use super::{Outcome, say};
+
+/// The maximum number of concurrent deletes. Each spends most of its time waiting for a disk.
+const CONCURRENCY: usize = 64;
 
 #[derive(Serialize)]
 struct Deleted {
@@ -12,12 +16,14 @@ struct Deleted {
     size: u64,
 }
 
-/// Deletes needles sequentially and prints each deleted fid. A failure does not stop the remaining deletes.
+/// Deletes needles concurrently, and prints the deleted fids in order. A failure does not stop the remaining deletes.
 pub async fn delete(client: &Client, fids: &[Fid], json: bool) -> Outcome {
     let mut is_complete = true;
-    for fid in fids {
-        let deleted = match client.delete(*fid).await {
-            Ok(size) => say::result(json, &Deleted { fid: *fid, size }, &fid.to_string()),
+    let delete = async |fid: &Fid| (*fid, client.delete(*fid).await);
+    let mut outcomes = stream::iter(fids).map(delete).buffered(CONCURRENCY);
+    while let Some((fid, outcome)) = outcomes.next().await {
+        let deleted = match outcome {
+            Ok(size) => say::result(json, &Deleted { fid, size }, &fid.to_string()),
             Err(error) => Err(error),
         };
         if let Err(error) = deleted {

@@ -1,23 +1,40 @@
 //! `dulse get`: downloads needles to files or to stdout.
 //!
-//! A download goes to a temporary file in the same directory, which is renamed only once it is complete and verified.
+//! A download goes to a temporary file in the same directory, which is renamed only once it is
+//! complete, verified and durable. Many downloads share one sync.
 
 use std::{
-    fs::Permissions,
-    io,
+    fs::{File, Permissions},
+    io::{self, Seek, Write},
     os::{fd::AsFd, unix::fs::PermissionsExt},
     path::{Path, PathBuf},
 };
 
-use dulse_client::{error::ClientError, files::client::Client, retry::BACKOFF};
+use dulse_client::{
+    error::ClientError,
+    files::{client::Client, download::Download},
+    retry::BACKOFF,
+};
 use dulse_shared::{disk, id::Fid, process::progress_bar::Bar};
-use tempfile::NamedTempFile;
-use tokio::io::{AsyncSeekExt, AsyncWrite};
+use futures_util::{StreamExt, stream};
+use tempfile::TempPath;
+use tokio::sync::Semaphore;
 
 use super::Outcome;
 
 /// The mode of a new file, before the umask is applied.
 const FILE_MODE: u32 = 0o666;
+/// The maximum number of concurrent downloads into a directory.
+const CONCURRENCY: usize = 32;
+/// The size above which downloads take turns. Each has several chunks in memory, and a progress bar.
+const LARGE_BYTES: u64 = 4 << 20;
+/// The number of files, and their size, from which downloads are synced and renamed.
+const BATCH_FILES: usize = 1_000;
+const BATCH_BYTES: u64 = 256 << 20;
+/// The most files that are synced one by one, so that they do not wait for other programs' writes.
+const MAX_SINGLE_SYNCS: usize = 16;
+
+static LARGE_TURN: Semaphore = Semaphore::const_new(1);
 
 /// The arguments of `dulse get`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,84 +45,174 @@ pub struct GetRequest {
     pub output: PathBuf,
 }
 
-/// Downloads needles sequentially, and stops at the first error.
+/// Downloads needles, and stops at the first error. The files before it are kept.
 pub async fn get(client: &Client, request: &GetRequest) -> Result<Outcome, ClientError> {
-    for fid in &request.fids {
-        let output = &request.output;
-        let file = if output.is_dir() { output.join(fid.to_string()) } else { output.clone() };
-        fetch_one(client, *fid, &file).await?;
-    }
-    Ok(Outcome::Done)
-}
-
-async fn fetch_one(client: &Client, fid: Fid, output: &Path) -> Result<(), ClientError> {
-    if output == Path::new("-") {
-        return fetch(client, fid, "standard output", &mut stdout_as_file()?).await;
-    }
-    let name = output.display().to_string();
-    let failed = |source| ClientError::Sink { name: name.clone(), source };
-    match std::fs::metadata(output) {
-        // Write directly to a device or pipe, because a rename would replace it.
-        Ok(metadata) if !metadata.is_file() => {
-            let file = std::fs::OpenOptions::new().write(true).open(output);
-            let mut file = tokio::fs::File::from_std(file.map_err(failed)?);
-            fetch(client, fid, &name, &mut file).await
+    let GetRequest { fids, output } = request;
+    let is_directory = output != Path::new("-") && output.is_dir();
+    let fetch = async |fid: &Fid| {
+        let file = if is_directory { output.join(fid.to_string()) } else { output.clone() };
+        fetch_one(client, *fid, file).await
+    };
+    let concurrency = if is_directory { CONCURRENCY } else { 1 };
+    let mut downloads = stream::iter(fids).map(fetch).buffered(concurrency);
+    let mut batch = Vec::new();
+    let mut batch_bytes = 0;
+    while let Some(download) = downloads.next().await {
+        match download {
+            Ok(None) => {}
+            Ok(Some(staged)) => {
+                batch_bytes += staged.len;
+                batch.push(staged);
+            }
+            Err(error) => return commit(batch).and(Err(error)),
         }
-        _ => fetch_to_file(client, fid, output).await,
-    }
-}
-
-/// Opens stdout as a file, to bypass its buffering: the downloaded chunks are already large.
-fn stdout_as_file() -> Result<tokio::fs::File, ClientError> {
-    let descriptor = io::stdout().as_fd().try_clone_to_owned();
-    let file = descriptor.map(std::fs::File::from);
-    file.map(tokio::fs::File::from_std)
-        .map_err(|source| ClientError::Sink { name: "standard output".to_owned(), source })
-}
-
-/// Downloads to a temporary file and renames it. After a transient error, the download restarts from the beginning.
-async fn fetch_to_file(client: &Client, fid: Fid, path: &Path) -> Result<(), ClientError> {
-    let name = path.display().to_string();
-    let failed = |source| ClientError::Sink { name: name.clone(), source };
-    // Replace the target of a symlink, not the symlink itself.
-    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let staged = stage(&path).map_err(failed)?;
-    let reopened = staged.reopen().map_err(failed)?;
-    if let Ok(replaced) = std::fs::metadata(&path) {
-        reopened.set_permissions(replaced.permissions()).map_err(failed)?;
-    }
-    let mut file = tokio::fs::File::from_std(reopened);
-    let mut backoff = BACKOFF;
-    while let Err(error) = fetch(client, fid, &name, &mut file).await {
-        if !(error.is_passing() && backoff.pause().await) {
-            return Err(error);
+        if batch.len() >= BATCH_FILES || batch_bytes >= BATCH_BYTES {
+            commit(std::mem::take(&mut batch))?;
+            batch_bytes = 0;
         }
-        file.rewind().await.map_err(failed)?;
-        file.set_len(0).await.map_err(failed)?;
     }
-    file.sync_all().await.map_err(failed)?;
-    let persisted = staged.persist(&path).map_err(|error| error.error);
-    persisted.map_err(failed)?;
-    disk::fsync_dir(disk::parent(&path)).map_err(failed)
+    commit(batch).map(|()| Outcome::Done)
 }
 
-/// Creates the temporary file in the directory of `path`, so that the rename is atomic.
-fn stage(path: &Path) -> io::Result<NamedTempFile> {
-    tempfile::Builder::new()
-        .prefix(".dulse-part-")
-        .permissions(Permissions::from_mode(FILE_MODE))
-        .tempfile_in(disk::parent(path))
+/// A complete download in its temporary file.
+struct Staged {
+    temporary: TempPath,
+    path: PathBuf,
+    len: u64,
 }
 
-async fn fetch(
+/// Makes the downloads durable, and gives them their names.
+fn commit(batch: Vec<Staged>) -> Result<(), ClientError> {
+    let mut dirs: Vec<_> = batch.iter().map(|it| disk::parent(&it.path).to_owned()).collect();
+    dirs.dedup();
+    sync(&batch, &dirs)?;
+    for Staged { temporary, path, .. } in batch {
+        temporary.persist(&path).map_err(|error| failed(&path)(error.error))?;
+    }
+    dirs.iter().try_for_each(|dir| disk::fsync_dir(dir).map_err(failed(dir)))
+}
+
+/// Syncs the temporary files, which lie in `dirs`. Linux can sync many at the cost of one.
+fn sync(batch: &[Staged], dirs: &[PathBuf]) -> Result<(), ClientError> {
+    #[cfg(target_os = "linux")]
+    if batch.len() > MAX_SINGLE_SYNCS {
+        let sync = |dir| Ok(rustix::fs::syncfs(File::open(dir)?)?);
+        return dirs.iter().try_for_each(|dir| sync(dir).map_err(failed(dir)));
+    }
+    let sync = |staged: &Staged| File::open(&staged.temporary)?.sync_all();
+    batch.iter().try_for_each(|staged| sync(staged).map_err(failed(&staged.path)))
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> ClientError + Copy {
+    move |source| ClientError::Sink { name: path.display().to_string(), source }
+}
+
+/// Downloads a needle. `None` if it was written directly to stdout, a device or a pipe.
+async fn fetch_one(
     client: &Client,
     fid: Fid,
-    name: &str,
-    writer: &mut (impl AsyncWrite + Unpin),
+    output: PathBuf,
+) -> Result<Option<Staged>, ClientError> {
+    if output == Path::new("-") {
+        // A file bypasses the buffering of stdout: the downloaded chunks are already large.
+        let stdout = io::stdout().as_fd().try_clone_to_owned().map(File::from);
+        return fetch_directly(client, fid, Path::new("standard output"), stdout)
+            .await
+            .map(|()| None);
+    }
+    let Ok(existing) = std::fs::metadata(&output) else {
+        return stage(client, fid, output, None).await.map(Some);
+    };
+    if existing.is_file() {
+        // Replace the target of a symlink, not the symlink itself.
+        let path = std::fs::canonicalize(&output).unwrap_or(output);
+        return stage(client, fid, path, Some(existing.permissions())).await.map(Some);
+    }
+    // A rename would replace a device or pipe.
+    let file = File::options().write(true).open(&output);
+    fetch_directly(client, fid, &output, file).await.map(|()| None)
+}
+
+async fn fetch_directly(
+    client: &Client,
+    fid: Fid,
+    name: &Path,
+    file: io::Result<File>,
 ) -> Result<(), ClientError> {
+    let mut file = tokio::fs::File::from_std(file.map_err(failed(name))?);
+    let name = name.display().to_string();
     let mut download = client.read(fid).await?;
-    let bar = Bar::new(name, download.size());
-    let written = download.write_to(name, writer, |done| bar.advance(done)).await;
+    let bar = Bar::new(&name, download.size());
+    let written = download.write_to(&name, &mut file, |done| bar.advance(done)).await;
     bar.clear();
     written.map(drop)
+}
+
+/// Downloads to a temporary file in the directory of `path`, so that the rename is atomic. After a
+/// transient error, the download restarts from the beginning.
+async fn stage(
+    client: &Client,
+    fid: Fid,
+    path: PathBuf,
+    permissions: Option<Permissions>,
+) -> Result<Staged, ClientError> {
+    let staged = tempfile::Builder::new()
+        .prefix(".dulse-part-")
+        .permissions(Permissions::from_mode(FILE_MODE))
+        .tempfile_in(disk::parent(&path));
+    let (mut file, temporary) = staged.map_err(failed(&path))?.into_parts();
+    if let Some(permissions) = permissions {
+        file.set_permissions(permissions).map_err(failed(&path))?;
+    }
+    let mut backoff = BACKOFF;
+    loop {
+        match fetch_to_file(client, fid, &path, &mut file).await {
+            Ok(len) => return Ok(Staged { temporary, path, len }),
+            Err(error) if error.is_passing() && backoff.pause().await => {}
+            Err(error) => return Err(error),
+        }
+        file.rewind().and_then(|()| file.set_len(0)).map_err(failed(&path))?;
+    }
+}
+
+async fn fetch_to_file(
+    client: &Client,
+    fid: Fid,
+    path: &Path,
+    file: &mut File,
+) -> Result<u64, ClientError> {
+    let mut download = client.read(fid).await?;
+    if download.size().is_none_or(|size| size <= LARGE_BYTES) {
+        return write(download, path, file, |_| {}).await;
+    }
+    let _turn = match LARGE_TURN.try_acquire() {
+        Ok(turn) => Ok(turn),
+        Err(_) => {
+            // The server would close a response that stalls for long.
+            drop(download);
+            let turn = LARGE_TURN.acquire().await;
+            download = client.read(fid).await?;
+            turn
+        }
+    };
+    let bar = Bar::new(&path.display().to_string(), download.size());
+    let written = write(download, path, file, |done| bar.advance(done)).await;
+    bar.clear();
+    written
+}
+
+/// Writes on this thread, because handing the data to another costs more than the page cache does.
+async fn write(
+    mut download: Download,
+    path: &Path,
+    file: &mut File,
+    progress: impl Fn(u64),
+) -> Result<u64, ClientError> {
+    let mut written = 0;
+    while let Some(chunk) = download.chunk().await? {
+        file.write_all(&chunk).map_err(failed(path))?;
+        written += chunk.len() as u64;
+        progress(written);
+    }
+    Ok(written)
 }

@@ -16,15 +16,19 @@ use dulse_client::{
         upload::{Stored, UploadOptions},
     },
 };
-use dulse_shared::process::progress_bar::Bar;
+use dulse_shared::{plural::counted, process::progress_bar::Bar};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 
 use super::{Outcome, say};
 
 /// The maximum number of concurrent uploads. A small upload spends most of its time waiting for a
 /// disk.
 const CONCURRENCY: usize = 32;
+/// The size up to which an upload is one needle. Its server may have stored it already, so it is
+/// finished even after an interruption. The chunks of a larger one are deleted.
+const FINISHED_BYTES: u64 = 32 << 20;
 
 /// The arguments of `dulse put`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,15 +46,22 @@ pub struct PutRequest {
 }
 
 /// Uploads the files concurrently, and prints each as it completes. A failed upload does not stop
-/// the others, but a closed stdout does.
-pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, ClientError> {
+/// the others, but a closed stdout does. Once `interrupted`, it begins no further upload.
+pub async fn put(
+    client: &Client,
+    request: &PutRequest,
+    interrupted: &CancellationToken,
+) -> Result<Outcome, ClientError> {
     let mut failed = Vec::new();
-    let put = async |file: PathBuf| (put_file(client, request, &file).await, file);
+    let put =
+        async |found: Found| (put_file(client, request, &found, interrupted).await, found.path);
     let files = request.files.iter().flat_map(|file| found(file, request.recursive));
+    let files = files.take_while(|_| !interrupted.is_cancelled());
     let mut stored = pin!(stream::iter(files).map(put).buffer_unordered(CONCURRENCY));
     while let Some((stored, file)) = stored.next().await {
         match stored {
-            Ok(stored) => print(&stored, &file, request.json)?,
+            Ok(Some(stored)) => print(&stored, &file, request.json)?,
+            Ok(None) => {}
             Err(error) => {
                 say::error(&error);
                 failed.push(file.display().to_string());
@@ -58,31 +69,53 @@ pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, Clien
         }
     }
     if !failed.is_empty() && (request.files.len() > 1 || request.recursive) {
-        eprintln!("failed to upload: {}", failed.join(" "));
+        eprintln!("failed to upload {}: {}", counted(failed.len(), "file"), failed.join(" "));
     }
     Ok(Outcome::of(failed.is_empty()))
 }
 
-/// Expands `path` to the files to upload: itself, or with `recursive` all files under it, sorted by
-/// name. An unlistable directory is returned as is, and fails when it is opened. Symlinks to
-/// directories are skipped, because they may form a cycle.
-fn found(path: &Path, recursive: bool) -> Vec<PathBuf> {
-    let entries =
-        if recursive { std::fs::read_dir(path).and_then(Iterator::collect).ok() } else { None };
-    let Some::<Vec<DirEntry>>(mut entries) = entries else { return vec![path.to_owned()] };
-    let is_link = |entry: &DirEntry| entry.file_type().is_ok_and(|kind| kind.is_symlink());
-    entries.retain(|entry| !is_link(entry) || !entry.path().is_dir());
-    entries.sort_by_key(DirEntry::path);
-    entries.iter().flat_map(|entry| found(&entry.path(), recursive)).collect()
+struct Found {
+    path: PathBuf,
+    /// Whether it is a symlink to a directory, which is not followed because it may form a cycle.
+    is_directory_link: bool,
 }
 
+/// Expands `path` to the files to upload: itself, or with `recursive` all files under it, sorted by
+/// name. An unlistable directory is returned as is, and fails when it is opened.
+fn found(path: &Path, recursive: bool) -> Vec<Found> {
+    let entries =
+        if recursive { std::fs::read_dir(path).and_then(Iterator::collect).ok() } else { None };
+    let Some::<Vec<DirEntry>>(mut entries) = entries else {
+        return vec![Found { path: path.to_owned(), is_directory_link: false }];
+    };
+    entries.sort_by_key(DirEntry::path);
+    let expand = |entry: &DirEntry| {
+        let path = entry.path();
+        if entry.file_type().is_ok_and(|kind| kind.is_symlink()) && path.is_dir() {
+            return vec![Found { path, is_directory_link: true }];
+        }
+        found(&path, recursive)
+    };
+    entries.iter().flat_map(expand).collect()
+}
+
+/// Uploads one file. `None` if it was given up at an interruption.
 async fn put_file(
     client: &Client,
     request: &PutRequest,
-    file: &Path,
-) -> Result<Stored, ClientError> {
+    Found { path: file, is_directory_link }: &Found,
+    interrupted: &CancellationToken,
+) -> Result<Option<Stored>, ClientError> {
+    if *is_directory_link {
+        let source =
+            io::Error::other("links to directories are not followed: name it as an argument");
+        return Err(ClientError::Source { name: file.display().to_string(), source });
+    }
     let (source, own_name) = if file == Path::new("-") {
-        (spool_stdin().await?, None)
+        let Some(source) = interrupted.run_until_cancelled(spool_stdin()).await else {
+            return Ok(None);
+        };
+        (source?, None)
     } else {
         let name = file.file_name().map(|name| name.to_string_lossy().into_owned());
         (Source::open(file)?, name)
@@ -94,9 +127,14 @@ async fn put_file(
         progress: bar.as_progress(),
         ..UploadOptions::default()
     };
-    let stored = client.upload(&source, &options).await;
+    let upload = client.upload(&source, &options);
+    let stored = if source.len() <= FINISHED_BYTES {
+        Some(upload.await)
+    } else {
+        interrupted.run_until_cancelled(upload).await
+    };
     bar.clear();
-    stored
+    stored.transpose()
 }
 
 #[derive(Serialize)]

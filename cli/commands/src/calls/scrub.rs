@@ -89,7 +89,14 @@ mod tests {
             total_bytes: 2048,
             completed: 1,
         };
-        let volume = VolumeScrub { job, completed_at_secs: 9, findings, more_findings };
+        let volume = VolumeScrub {
+            job,
+            completed_at_secs: 9,
+            findings,
+            more_findings,
+            repaired: 0,
+            is_repairing: false,
+        };
         let server = WorkingServer { server: "a:8080".to_owned(), volumes: vec![volume] };
         WorkProgress {
             done_bytes: 2048,
