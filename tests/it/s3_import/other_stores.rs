@@ -222,3 +222,28 @@ fn a_source_without_buckets_is_an_error_only_if_no_users_are_copied() {
     stores.expect(&[], 1, &["lists no bucket"]);
     stores.expect(&["--users"], 0, &["user app: created"]);
 }
+
+#[test]
+fn an_object_that_the_source_decompresses_is_read_as_it_is_stored() {
+    let mut stores = Stores::start();
+    stores.source.ok("PUT /bucket/page", &[("content-encoding", "gzip")], "stored");
+    let decompress = |head: &str| {
+        let is_read = head.starts_with("GET /bucket/page") && !head.contains("tagging=");
+        let response =
+            "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 12\r\n\r\ndecompressed";
+        (is_read && !head.contains("accept-encoding: gzip")).then(|| response.to_owned())
+    };
+    stores.url =
+        crate::rewriting_proxy::start_refusing(&stores.source.caller.host, decompress, |_, it| it);
+    assert_eq!(stores.import(&[])["copied"], 1);
+    assert_eq!(stores.local.text("/bucket/page"), "stored");
+}
+
+#[test]
+fn an_object_with_many_metadata_entries_is_imported() {
+    let stores = Stores::start();
+    let names: Vec<String> = (0..200).map(|n| format!("x-amz-meta-{n}")).collect();
+    let headers: Vec<_> = names.iter().map(|name| (&**name, "v")).collect();
+    stores.source.ok("PUT /bucket/a", &headers, "a");
+    assert_eq!(stores.import(&["--verify"])["verified"], 1);
+}

@@ -210,3 +210,15 @@ fn scenario_a_restore_keeps_locks_and_quotas_and_repeats_no_copy_whose_etag_has_
     stores.expect(&verify, 1, &["in its legal hold, and is left as it is"]);
     assert_eq!(element(&local.text("/copy/retained?legal-hold"), "Status"), "ON");
 }
+
+#[test]
+fn an_overwritten_key_verifies_until_it_differs_again() {
+    let stores = Stores::start();
+    stores.put("a", "source");
+    stores.import(&[]);
+    stores.local.ok("PUT /bucket/a", &[], "local");
+    stores.import(&["bucket", "--overwrite"]);
+    assert_eq!(stores.import(&["--delete", "--verify"])["verified"], 1);
+    stores.put("a", "change");
+    stores.expect(&["--delete", "--verify"], 1, &["also written here"]);
+}

@@ -58,19 +58,18 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     let admitted = admit(job, &key, &mut history).await;
     let listed = &history.listed;
     job.report.counts.lock().listed += listed.len() as u64;
-    let planned = match (admitted, local) {
+    let local = match (admitted, local) {
         (Err(failure), _) => Err(failure),
         (Ok(()), _) if job.options.overwrites => {
             Box::pin(overwrite::import(job, &history)).await?;
             return Ok(PendingDeletes::default());
         }
-        (Ok(()), Some(local)) => plan(job, listed, local),
-        (Ok(()), None) => {
-            job.retry(async |_| plan(job, listed, local_versions(job, &key).await?)).await
-        }
+        (Ok(()), Some(local)) => Ok(local),
+        (Ok(()), None) => job.retry(async |_| Ok(local_versions(job, &key).await?)).await,
     };
-    let mut plan = match planned {
-        Ok(plan) => plan,
+    let mut plan = match async { plan_unless_equal(job, &history, local?).await }.await {
+        Ok(Some(plan)) => plan,
+        Ok(None) => return Ok(PendingDeletes::default()),
         Err(failure) => {
             let present = count_imported(job, listed).await;
             job.count_uncopied(present, listed.len() - present);
@@ -107,6 +106,24 @@ async fn admit(job: &Job<'_>, key: &str, history: &mut History) -> ImportResult<
     }
     Box::pin(check_current(job, key, history)).await?;
     Box::pin(complete_etag(job, history)).await
+}
+
+/// Like [`plan`]. `None` for a key that was written here, but lacks nothing of the source's.
+async fn plan_unless_equal<'a>(
+    job: &Job<'_>,
+    history: &'a History,
+    local: Vec<Local>,
+) -> ImportResult<Option<Plan<'a>>> {
+    let is_written_here = local.iter().any(|version| version.origin.is_none());
+    if is_written_here
+        && !job.options.restores()
+        && Box::pin(overwrite::is_complete(job, history)).await?
+    {
+        job.count_uncopied(history.listed.len(), 0);
+        job.report.counts.lock().verified += u64::from(job.options.verifies);
+        return Ok(None);
+    }
+    plan(job, &history.listed, local).map(Some)
 }
 
 /// Pairs the source's versions of a key with the local ones. Fails if a local version did not come

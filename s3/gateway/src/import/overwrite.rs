@@ -61,6 +61,15 @@ async fn make_current(
     Ok(())
 }
 
+/// Whether a key that was written here has all that the source has, as after `--overwrite`: an equal
+/// current version, and the older ones from an import.
+pub(super) async fn is_complete(job: &Job<'_>, history: &History) -> ImportResult<bool> {
+    let Some(index) = history.current() else { return Ok(false) };
+    let source = SourceVersion::new(job, history, index);
+    Ok(count_imported(job, &history.listed[..index]).await == index
+        && job.retry(async |_| is_current(job, &source).await).await?)
+}
+
 /// Whether the key's current version has the source's bytes, metadata and tags.
 async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<bool> {
     let key = &source.listed().key;
@@ -69,7 +78,9 @@ async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<b
         found => found?.value,
     };
     let theirs = source.open(Method::HEAD).await?.beside(&ours).found;
-    if differs_visibly(&ours, &theirs) {
+    let is_lock = |it: &Difference| matches!(it, Difference::Retention | Difference::LegalHold);
+    let has_other_lock = Description::of_object(&ours).differences(&theirs).iter().any(is_lock);
+    if differs_visibly(&ours, &theirs) || (has_other_lock && !job.options.overwrites) {
         return Ok(false);
     }
     if !job.options.verifies

@@ -16,6 +16,8 @@ use url::Url;
 
 pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 pub const MAX_URL_BYTES: usize = 2_048;
+/// The most headers in a response: those of the largest request to the S3 port, and a store's own.
+const MAX_RESPONSE_HEADERS: usize = 1_300;
 /// The maximum length of an error message, which can quote the peer and is stored and printed.
 const MAX_ERROR_CHARS: usize = 300;
 
@@ -81,7 +83,11 @@ pub fn http_client<B: HttpBody<Data: Send> + Send>(
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(RESPONSE_LIMIT));
     let connector = HttpsConnector::from((tcp, tls_config(certificates, is_tls)?));
-    Ok(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector))
+    let mut builder = Client::builder(TokioExecutor::new());
+    Ok(builder
+        .pool_timer(TokioTimer::new())
+        .http1_max_headers(MAX_RESPONSE_HEADERS)
+        .build(connector))
 }
 
 /// Formats an error with its causes, on one line of limited length.

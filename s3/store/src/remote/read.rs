@@ -14,17 +14,30 @@ use crate::metadata::{keys::ObjectPath, rows::Tags, xml::Element};
 impl Remote {
     /// Sends a GET or HEAD for a whole version, or for the current one without `version_id`. The
     /// returned description includes the tags.
+    ///
+    /// A response that lacks the `expected_size` may have been decompressed, so the stored bytes are
+    /// then asked for. Other stores would compress a response if that were always done.
     pub async fn read(
         &self,
         method: Method,
         path: ObjectPath<'_>,
         version_id: Option<&str>,
+        expected_size: Option<u64>,
     ) -> RemoteResult<(Description, Response)> {
-        let request = Request::object(method, path, version_id)
-            .header("x-amz-checksum-mode", "ENABLED")
-            // MinIO and dulse then send the tags, which saves a request.
-            .header("x-amz-tagging-directive", "ACCESS");
-        let response = self.send(request).await?;
+        let request = || {
+            Request::object(method.clone(), path, version_id)
+                .header("x-amz-checksum-mode", "ENABLED")
+                // MinIO and dulse then send the tags, which saves a request.
+                .header("x-amz-tagging-directive", "ACCESS")
+        };
+        let is_expected = |response: &Response| {
+            let size = response.header("content-length").and_then(|size| size.parse().ok());
+            size.is_some() && (size == expected_size || expected_size.is_none())
+        };
+        let mut response = self.send(request()).await?;
+        if !is_expected(&response) {
+            response = self.send(request().accept_gzip(true)).await?;
+        }
         let mut description = Description::of_headers(&response.headers)?;
         if tag_count(&response.headers) > description.metadata.tags.len() {
             description.metadata.tags = self.tags(path, version_id).await?;

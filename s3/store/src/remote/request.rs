@@ -42,6 +42,7 @@ pub struct Request {
     headers: Vec<(String, String)>,
     body: Body,
     payload_hash: String,
+    accepts_gzip: bool,
 }
 
 impl Request {
@@ -54,6 +55,7 @@ impl Request {
             headers: Vec::new(),
             body: Body::empty(),
             payload_hash: UNSIGNED_PAYLOAD.to_owned(),
+            accepts_gzip: false,
         }
     }
 
@@ -78,6 +80,12 @@ impl Request {
     pub fn headers(mut self, headers: impl IntoIterator<Item = (String, String)>) -> Self {
         self.headers.extend(headers);
         self
+    }
+
+    /// Asks a store not to decompress an object that it holds as gzip, as Google's does. Google also
+    /// changes this header on the way, so the signature does not cover it.
+    pub fn accept_gzip(self, accepts_gzip: bool) -> Self {
+        Self { accepts_gzip, ..self }
     }
 
     /// Sets a body whose hash the signature covers.
@@ -133,6 +141,9 @@ impl Request {
         );
         insert(&mut headers, "authorization", &authorization)?;
         insert(&mut headers, "user-agent", "dulse")?;
+        if self.accepts_gzip {
+            insert(&mut headers, "accept-encoding", "gzip")?;
+        }
 
         let separator = if query.is_empty() { "" } else { "?" };
         let uri = format!("{scheme}://{authority}{path}{separator}{query}");

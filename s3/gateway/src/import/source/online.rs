@@ -41,7 +41,8 @@ pub(in crate::import) struct OnlineVersion<'a> {
 impl OnlineVersion<'_> {
     pub(super) async fn open(&self, method: Method) -> ImportResult<OpenedVersion> {
         let Self { job, remote, listed } = self;
-        let read = remote.read(method, job.source_path(&listed.key), self.version_id());
+        let read =
+            remote.read(method, job.source_path(&listed.key), self.version_id(), Some(listed.size));
         let (mut found, response) = read.await.map_err(ImportFailure::of_read)?;
         // A different ETag alone proves no replacement: SeaweedFS lists a different ETag than it
         // serves.
@@ -49,6 +50,11 @@ impl OnlineVersion<'_> {
         let is_replaced = listed.version_id == NULL_VERSION
             && found.etag != listed.etag
             && modified_secs != Some(listed.modified_ms / 1_000);
+        if found.size != listed.size && found.etag == listed.etag {
+            let text =
+                "the source serves it with another size than it lists: copy it with an S3 client";
+            return Err(ImportFailure::Refused(text.to_owned()));
+        }
         if is_replaced || found.size != listed.size {
             return Err(ImportFailure::Changed);
         }
@@ -95,8 +101,10 @@ impl OnlineVersion<'_> {
     }
 
     fn request(&self, method: Method, found: &Description) -> Request {
+        let encoding = found.metadata.headers.get("content-encoding");
         Request::object(method, self.job.source_path(&self.listed.key), self.version_id())
             .header("if-match", format_args!("\"{}\"", found.etag))
+            .accept_gzip(encoding.is_some_and(|encoding| encoding == "gzip"))
     }
 
     pub(super) async fn part_sizes(

@@ -117,7 +117,7 @@ impl RemoteBucket {
         key: &str,
         id: Option<&str>,
     ) -> Result<DestinationLookup, CopyError> {
-        match self.remote.read(Method::HEAD, self.key(key).path, id).await {
+        match self.remote.read(Method::HEAD, self.key(key).path, id, None).await {
             Ok((description, response)) => {
                 let version_id =
                     response.header("x-amz-version-id").unwrap_or(NULL_VERSION).to_owned();
