@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use dulse_catalog::Problem;
 use dulse_s3_store::{
+    auth::accounts::{KeysByUser, keys_by_user},
     auth::identities::Identities,
     metadata::{access::access_keys, store::Store},
 };
@@ -65,11 +66,12 @@ impl<'a> Entry<'a> {
         store: &Store,
         identities: &Identities,
         all: &Declaration,
+        keys: &KeysByUser,
     ) -> Result<EntryPlan, Problem> {
         Ok(match self {
             Self::Policy(it) => it.plan(store).await?,
             Self::Group(it) => it.plan(store, all).await?,
-            Self::User(it) => user::plan(store, all, it).await?,
+            Self::User(it) => user::plan(store, all, keys, it).await?,
             Self::Role(it) => it.plan(store, identities, all).await?,
             Self::Provider(it) => it.plan(store, all).await?,
             Self::Bucket(it) => bucket::plan(store, identities, all, it).await?,
@@ -136,10 +138,13 @@ async fn apply_entries(
     let entries = Entry::all(declaration);
     refuse_duplicates(declaration, &entries)?;
     let identities = Identities::new(declaration.root_key.clone());
+    let keys = keys_by_user(store).await?;
     let mut plans = Vec::new();
     for entry in &entries {
         let (kind, name) = entry.subject();
-        plans.push(entry.plan(store, &identities, declaration).await.map_err(about(kind, name))?);
+        plans.push(
+            entry.plan(store, &identities, declaration, &keys).await.map_err(about(kind, name))?,
+        );
     }
     if !is_dry_run && !declaration.users.is_empty() {
         // A gateway creates the administrator's key only while there is no key at all.

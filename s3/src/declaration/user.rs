@@ -42,6 +42,7 @@ fn access(declared: &DeclaredUser) -> DeclaredAccess<'_> {
 pub(super) async fn plan(
     store: &Store,
     all: &Declaration,
+    keys: &accounts::KeysByUser,
     declared: &DeclaredUser,
 ) -> Result<EntryPlan> {
     let DeclaredUser { name, key, permissions, .. } = declared;
@@ -58,7 +59,7 @@ pub(super) async fn plan(
     changes.extend((wanted.rights != stored.rights).then_some("set permissions"));
     changes.extend(of_access);
 
-    let keys = accounts::keys_of(store, name).await?;
+    let keys = keys.get(name).map(Vec::as_slice).unwrap_or_default();
     let (declared_keys, others): (Vec<_>, Vec<_>) =
         keys.iter().partition(|(id, _)| key.as_ref().is_some_and(|key| key.access_key == *id));
     let mut undeclared = Vec::new();

@@ -37,3 +37,21 @@ fn scenario_an_oversized_body_is_refused_before_it_ends() {
         );
     }
 }
+
+#[test]
+fn a_document_that_is_too_large_or_not_utf_8_is_refused_with_its_cause() {
+    let store = Store::start();
+    let rule = |n| {
+        format!(
+            "<Rule><ID>rule-{n}</ID><Filter><Prefix>logs/{n}/</Prefix></Filter>\
+        <Status>Enabled</Status><Expiration><Days>30</Days></Expiration></Rule>"
+        )
+    };
+    let rules: String = (1_000..2_000).map(rule).collect();
+    let rules = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
+    assert!(store.signed("PUT /bucket?lifecycle", &[], &rules).text().contains("128 KiB"));
+    let utf_16 = "\u{feff}<Delete><Object><Key>a</Key></Object></Delete>".encode_utf16();
+    let body = utf_16.flat_map(u16::to_le_bytes).collect();
+    let refusal = store.caller.send(reqwest::Method::POST, "/bucket?delete", &[], body);
+    assert!(refusal.status == 400 && refusal.text().contains("UTF-16"), "{}", refusal.text());
+}

@@ -7,7 +7,7 @@
 //! The garbage queue has no index by fid, so each scan of it checks many needles at once.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::{BTreeMap, HashSet, VecDeque},
     mem,
 };
 
@@ -25,6 +25,7 @@ use dulse_s3_store::{
 };
 use dulse_shared::id::Fid;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 
 pub(crate) const CONCURRENT_LOOKUPS: usize = 32;
 
@@ -47,8 +48,14 @@ pub(crate) async fn unreferenced(storage: &Storage, needles: Vec<Needle>) -> Res
 /// Keeps the needles that no object or part references. The first of the three checks for an
 /// orphan.
 pub(crate) async fn without_row(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
-    let check =
-        async |needle: Needle| Ok((!is_referenced(storage, &needle).await?).then_some(needle));
+    let mut scans = BTreeMap::new();
+    for Needle { record, .. } in &needles {
+        scans.entry((record.bucket.clone(), record.key.clone())).or_insert_with(KeyScan::default);
+    }
+    let check = async |needle: Needle| {
+        let scan = &scans[&(needle.record.bucket.clone(), needle.record.key.clone())];
+        Ok((!is_referenced(storage, scan, &needle).await?).then_some(needle))
+    };
     filter_map(needles, check).await
 }
 
@@ -137,30 +144,75 @@ where
     Ok(kept)
 }
 
-async fn is_referenced(storage: &Storage, Needle { fid, record, .. }: &Needle) -> Result<bool> {
+/// What the versions of one key refer to. A needle that no version owns is known as such only after a
+/// scan of all versions, so the needles of a page share one.
+#[derive(Default)]
+struct KeyScan(tokio::sync::Mutex<Option<References>>);
+
+#[derive(Default)]
+struct References {
+    needles: HashSet<Fid>,
+    /// The ids of the multipart uploads that versions were made from.
+    uploads: HashSet<String>,
+}
+
+impl KeyScan {
+    /// Like [`objects::search`]. It finds nothing at once if an earlier search has seen every
+    /// version, and `may_exist` is false for their references.
+    async fn search(
+        &self,
+        store: &Store,
+        (path, stamp): (ObjectPath<'_>, u64),
+        may_exist: impl Fn(&References) -> bool,
+        matches: impl Fn(&Object) -> bool + Sync,
+    ) -> Result<Option<Object>> {
+        let mut complete = self.0.lock().await;
+        if complete.as_ref().is_some_and(|references| !may_exist(references)) {
+            return Ok(None);
+        }
+        let seen = Mutex::new(References::default());
+        let note_and_match = |object: &Object| {
+            let mut seen = seen.lock();
+            seen.needles.extend(object.needles());
+            seen.uploads.extend(object.upload.as_ref().map(|upload| upload.id.clone()));
+            matches(object)
+        };
+        let found = objects::search(store, path, stamp, &note_and_match).await?;
+        if found.is_none() {
+            *complete = Some(seen.into_inner());
+        }
+        Ok(found.map(|version| version.value))
+    }
+}
+
+async fn is_referenced(storage: &Storage, scan: &KeyScan, needle: &Needle) -> Result<bool> {
+    let Needle { fid, record, .. } = needle;
     let store = &storage.store;
     let is_in = |data: &[Piece]| data.iter().any(|piece| piece.fid == *fid);
     if let Some((upload_id, number)) = &record.part {
         let part = codec::get::<Part>(store.catalog(), keys::part(upload_id, *number)).await?;
         return Ok(part.is_some_and(|part| is_in(&part.value.data))
-            || is_in_manifest(storage, record.path(), upload_id, *fid).await?);
+            || is_in_manifest(storage, scan, record.path(), upload_id, *fid).await?);
     }
     let is_owner = |object: &Object| object.needles().any(|own| own == *fid);
-    Ok(objects::search(store, record.path(), record.object.stamp, &is_owner).await?.is_some())
+    let may_exist = |references: &References| references.needles.contains(fid);
+    let owner = scan.search(store, (record.path(), record.object.stamp), may_exist, is_owner);
+    Ok(owner.await?.is_some())
 }
 
 /// Whether a manifest of the upload's object lists this fid. An object is read through its
 /// manifests, so it needs a part's needles even if the part's row was lost.
 async fn is_in_manifest(
     storage: &Storage,
+    scan: &KeyScan,
     path: ObjectPath<'_>,
     upload_id: &str,
     fid: Fid,
 ) -> Result<bool> {
-    let owner =
-        objects::search(&storage.store, path, 0, &|object| object.is_from_upload(upload_id))
-            .await?;
-    for piece in owner.map(|owner| owner.value.data).unwrap_or_default() {
+    let may_exist = |references: &References| references.uploads.contains(upload_id);
+    let is_owner = |object: &Object| object.is_from_upload(upload_id);
+    let owner = scan.search(&storage.store, (path, 0), may_exist, is_owner).await?;
+    for piece in owner.map(|owner| owner.data).unwrap_or_default() {
         let manifest = match storage.needles.manifest(piece.fid).await {
             // An outdated catalog has objects that were deleted and collected since.
             Err(_) if !exists(storage, piece.fid).await? => continue,

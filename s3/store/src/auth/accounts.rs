@@ -107,6 +107,20 @@ pub async fn keys_of(store: &Store, user: &str) -> Result<Vec<(String, AccessKey
     Ok(keys)
 }
 
+/// The access keys of each user that has any, with their ids.
+pub type KeysByUser = std::collections::BTreeMap<String, Vec<(String, AccessKey)>>;
+
+/// Like [`keys_of`] for every user, at the cost of one call.
+pub async fn keys_by_user(store: &Store) -> Result<KeysByUser> {
+    let mut keys = KeysByUser::new();
+    for (id, key) in access_keys::all(store.catalog()).await? {
+        if let Some(user) = key.user.clone() {
+            keys.entry(user).or_default().push((id, key));
+        }
+    }
+    Ok(keys)
+}
+
 /// Who a new access key belongs to.
 #[derive(Clone, Copy)]
 pub enum NewKeyOwner<'a> {

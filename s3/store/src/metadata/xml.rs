@@ -40,6 +40,11 @@ impl Element {
     /// Parses a client's document, and returns its root element. Anything meaningful that the tree
     /// would lose, such as most attributes, is an error.
     pub fn parse_request(document: &[u8]) -> Result<Self, String> {
+        if str::from_utf8(document).is_err() || document.contains(&0) {
+            return Err(
+                "it is not UTF-8 text: convert it from UTF-16 or another encoding".to_owned()
+            );
+        }
         Self::read(document, |event| match event {
             Event::Start(start) => check_attributes(start),
             // Clients often declare another encoding for ASCII, which reads the same.

@@ -1,5 +1,7 @@
 //! Creating, changing and deleting buckets.
 
+use dulse_shared::wire::{Code, Problem};
+
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -125,9 +127,20 @@ pub(crate) async fn edit_in(
         if bucket != stored.value {
             txn.writes.put(stored.key, &bucket)?;
         }
-        if txn.commit().await? {
+        if txn.commit().await.map_err(name_settings_limit)? {
             return Ok(());
         }
+    }
+}
+
+/// A bucket's settings are one row, which must fit into a transaction.
+fn name_settings_limit(error: Error) -> Error {
+    match error {
+        Error::Cluster(Problem { code: Code::TooLarge, .. }) => Error::Cluster(Problem::new(
+            Code::TooLarge,
+            "a bucket's lifecycle rules, policy and other settings must not exceed 128 KiB together",
+        )),
+        error => error,
     }
 }
 
