@@ -1,6 +1,8 @@
 //! Compression saves space, and no client can tell.
 
+pub mod browsers;
 mod differential;
+mod load;
 
 use std::fs;
 

@@ -188,3 +188,34 @@ fn exhaustive_a_repair_that_takes_long_is_finished_though_a_write_was_under_way(
     needles.assert_kept(&master);
     writes.into_iter().for_each(|write| drop(write.join()));
 }
+
+#[test]
+fn a_refused_delete_is_not_advised_to_request_a_new_fid() {
+    let (master, mut servers) = cluster(2);
+    let file = Needles::default().put(&master, b"a");
+    lose(&master, &mut servers[0]);
+    let url = format!("{}/{}", servers[1].volume_url(), file.fid);
+    let refusal = eventually("a sealed volume", std::time::Duration::from_secs(30), || {
+        let text = crate::http::send(reqwest::Method::DELETE, &url, &[], Vec::new()).text();
+        text.contains("missing replicas").then_some(text)
+    });
+    assert!(refusal.contains("try again") && !refusal.contains("new fid"), "{refusal}");
+}
+
+#[test]
+fn a_file_with_the_most_metadata_is_read_through_a_server_without_a_replica() {
+    let (master, _servers) = cluster(2);
+    let file = crate::needles::assign(&master);
+    let names: Vec<String> = (0..95).map(|n| format!("seaweed-n{n}")).collect();
+    let headers: Vec<_> = names.iter().map(|name| (&**name, "v")).collect();
+    assert_eq!(
+        crate::http::send(reqwest::Method::PUT, &file.url, &headers, b"a".into()).status,
+        201
+    );
+    let other = master.volume_server().start();
+    // The test's own client reads only 100 headers.
+    let request =
+        format!("GET /{} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n", file.fid);
+    let response = crate::http::raw(&other.volume_url(), [request.into()]);
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("94: v"), "{response}");
+}

@@ -6,6 +6,7 @@ use flate2::{Compression, read::GzEncoder};
 use reqwest::Method;
 
 use crate::{
+    compression::browsers::{BROWSER, decoded},
     harness::{Role, Server},
     http::{self, Answer, send},
     needles::{Assigned, assign, body, text},
@@ -90,6 +91,9 @@ fn the_download_of_a_compressed_file_continues_from_another_replica() {
     let data = text(1, 12 << 20);
     let (_servers, url) = corrupt_replica("", &[], &data, 1_500_000);
     assert!(http::get(&url).body == data);
+    let (_servers, url) = corrupt_replica("", &[("content-type", "text/plain")], &data, 1_500_000);
+    let zipped = send(Method::GET, &url, &BROWSER, Vec::new());
+    assert!(zipped.body.len() < data.len() && decoded(&zipped) == data);
 }
 
 #[test]
@@ -101,8 +105,12 @@ fn scenario_a_corrupt_gzip_file_is_decompressed_from_another_replica_even_if_its
     GzEncoder::new(&data[..], Compression::none()).read_to_end(&mut zipped).unwrap();
     for at in [0, 2_000_000] {
         let (_servers, url) = corrupt_replica("", &[("content-encoding", "gzip")], &zipped, at);
-        let whole = range(&url, 1 << 20, (1 << 20) + 100).unwrap();
-        assert!(whole.status == 200 && whole.body == data, "byte {at}: {}", whole.status);
+        let part = range(&url, 1 << 20, (1 << 20) + 100).unwrap();
+        assert!(
+            part.status == 206 && part.body == data[1 << 20..][..100],
+            "byte {at}: {}",
+            part.status
+        );
     }
 }
 

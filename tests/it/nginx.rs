@@ -3,6 +3,7 @@
 use std::{
     fs,
     net::TcpStream,
+    os::unix::fs::PermissionsExt,
     process::{Child, Command},
     time::Duration,
 };
@@ -22,17 +23,20 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Proxies every request to `upstream`, with further `directives`. Started by root, its workers run
+    /// Proxies every request to `upstream`, with further `directives`, which may use the cache `files`. Started by root, its workers run
     /// as another user. Skips the test if nginx is not installed.
     pub fn start(upstream: &str, directives: &str) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let address = format!("127.0.0.1:{}", free_port());
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let temporary = temporary.map(|name| format!("{name}_temp_path {name};")).concat();
+        // The workers must reach their directories.
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let config = format!(
             "daemon off; pid pid; events {{}}
             http {{
                 access_log off; {temporary}
+                proxy_cache_path cache keys_zone=files:1m;
                 server {{ listen {address}; location / {{ proxy_pass {upstream}; {directives} }} }}
             }}"
         );

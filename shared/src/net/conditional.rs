@@ -36,6 +36,17 @@ impl Conditions {
             if_unmodified_since: date(request, &header::IF_UNMODIFIED_SINCE),
         }
     }
+
+    /// Makes `alias`, the ETag of another encoding of the same data, count as `etag`. Returns
+    /// whether the client holds only that encoding, so that a 304 must name it.
+    pub fn equate(&mut self, alias: &str, etag: &str) -> bool {
+        let holds = |tag| self.if_none_match.as_ref().is_some_and(|tags| tags.contains(tag));
+        let holds_only_alias = holds(alias) && !holds(etag);
+        for tags in [&mut self.if_match, &mut self.if_none_match].into_iter().flatten() {
+            *tags = tags.replace(alias, etag);
+        }
+        holds_only_alias
+    }
 }
 
 /// The result of evaluating the preconditions of a read.

@@ -34,6 +34,7 @@ mod secure_transport;
 pub mod server;
 pub mod server_verifier;
 mod socket_memory;
+pub mod stored_gzip;
 pub mod table;
 pub mod tasks;
 pub mod telemetry;

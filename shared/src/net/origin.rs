@@ -56,7 +56,7 @@ pub(super) fn is_of_page(headers: &HeaderMap) -> bool {
 
 /// Whether a `User-Agent` is a browser's. A browser always names its platform in parentheses, while
 /// a bare `Mozilla/5.0` comes from Qt or a script.
-fn is_browser(user_agent: &str) -> bool {
+pub(super) fn is_browser(user_agent: &str) -> bool {
     user_agent.starts_with("Mozilla/")
         && user_agent.contains('(')
         && !SCRIPTING_TOOLS.iter().any(|tool| user_agent.contains(tool))

@@ -107,29 +107,20 @@ impl Condition {
                  repaired from any replica that has an intact copy, and `dulse volume scrub` lists \
                  them"
             }
-            Self::NoRoom => {
-                "is out of disk space and cannot accept uploads: free disk space, or request a \
-                 new fid from the master"
-            }
-            Self::Full => "is full: request a new fid from the master",
+            Self::NoRoom => "is out of disk space and cannot accept uploads: free disk space",
+            Self::Full => "is full",
             Self::Starting => {
                 "is temporarily read-only because the volume server has just started: try again"
             }
             Self::Stuck => {
                 "is temporarily read-only because another replica is not responding: try again"
             }
-            Self::Sealed => {
-                "is read-only until the missing replicas are restored: request a new fid from the \
-                 master"
-            }
-            Self::OldFormat => {
-                "is read-only because it uses an older file format: request a new fid from the \
-                 master"
-            }
+            Self::Sealed => "is read-only until the missing replicas are restored",
+            Self::OldFormat => "is read-only because it uses an older file format",
             Self::Damaged => {
                 "is read-only because of a damaged volume file: see /status on the volume server"
             }
-            Self::Expired => "has expired: request a new fid from the master",
+            Self::Expired => "has expired",
             Self::Failed => {
                 "is read-only after a disk failure: see /status on the volume server for the \
                  cause, then restart the server"

@@ -51,6 +51,8 @@ impl FeatureLevel {
     pub const CHUNKED_SUBMIT: Self = Self(9);
     /// The level from which vacuums save deleted files, and a coded volume takes restored ones.
     pub const UNDELETE: Self = Self(9);
+    /// The level from which a gateway copies a compressed needle as it is stored.
+    pub const STORED_COPIES: Self = Self(9);
     /// The level from which all volume servers know upload links.
     pub const UPLOAD_LINKS: Self = Self(9);
     /// The lowest level at which this build takes writes, which is the previous release's highest.

@@ -9,7 +9,10 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 use serde_json::json;
 
-use super::stored_bytes;
+use super::{
+    browsers::{BROWSER, decoded},
+    stored_bytes,
+};
 use crate::{
     harness::Server,
     http::{Answer, send},
@@ -118,6 +121,40 @@ impl Pair {
         }
     }
 
+    /// Compares what a browser shows. It sends each server the ETag that it got from that server.
+    fn compare_browsers(&mut self, path: &str, data: &[u8]) {
+        let range = self.range(data.len());
+        let urls = self.servers.each_ref().map(|server| format!("{}{path}", server.volume_url()));
+        let [on, off] = urls.each_ref().map(|url| {
+            let ask = |more: &[(&str, &str)]| {
+                send(Method::GET, url, &[&BROWSER, more].concat(), Vec::new())
+            };
+            let first = ask(&[]);
+            assert!(decoded(&first) == data, "{url}");
+            let etag = first.header("etag").unwrap();
+            let resumed = ask(&[("range", "bytes=0-0"), ("if-range", &etag)]);
+            let is_gzip = first.header("content-encoding").is_some();
+            assert!(
+                if is_gzip { decoded(&resumed) == data } else { resumed.body == data[..1] },
+                "{url}"
+            );
+            [
+                ask(&[("if-none-match", &etag)]),
+                ask(&[("if-none-match", "\"00000000\"")]),
+                ask(&[("if-match", &etag)]),
+                ask(&[("if-match", &etag), ("range", &range)]),
+                ask(&[("if-match", "\"00000000\"")]),
+            ]
+        });
+        for (on, off) in on.iter().zip(&off) {
+            let shown = |it: &Answer| {
+                if boundary(it).is_some() { without_boundary(it) } else { decoded(it) }
+            };
+            assert_eq!(on.status, off.status, "{path} {range}");
+            assert!(on.status >= 300 || shown(on) == shown(off), "{path} {range}");
+        }
+    }
+
     /// Uploads `data` twice under a new fid, and returns that.
     fn upload(&mut self, data: &[u8], query: &str, mut headers: Headers) -> String {
         self.next_key += 1;
@@ -135,6 +172,9 @@ impl Pair {
         let data = self.content(len);
         let fid = self.upload(&data, "", vec![("content-type", "text/plain".to_owned())]);
         self.compare_reads(&format!("/{fid}"), &data);
+        if len > 0 {
+            self.compare_browsers(&format!("/{fid}"), &data);
+        }
         let path = format!("/bucket/{len}");
         assert_eq!(self.compare(&Method::PUT, &path, &Vec::new(), &data).status, 200);
         self.compare_reads(&path, &data);

@@ -72,11 +72,7 @@ impl GzipTable {
     ) -> Option<NeedleMeta> {
         let mut meta = NeedleMeta { is_gzipped: true, ..plain.clone() };
         BlockChecksums::remove_from(&mut meta.pairs);
-        // The last block ends at the trailer.
-        let (_, inner_ends) = self.block_ends.split_last()?;
-        let numbers = [&self.plain_len, &self.plain_checksum].into_iter().chain(inner_ends);
-        let bytes: Vec<u8> = numbers.flat_map(|number| number.to_be_bytes()).collect();
-        if !OwnPair::GZIP.add_to(&mut meta.pairs, &BASE64.encode(bytes)) {
+        if !OwnPair::GZIP.add_to(&mut meta.pairs, &self.encode()?) {
             return None;
         }
         checksums.add_to(&mut meta.pairs);
@@ -104,7 +100,17 @@ impl GzipTable {
         meta.is_gzipped && OwnPair::GZIP.remove_from(&mut pairs).is_some()
     }
 
-    fn decode(text: &[u8], stored_len: u64) -> Option<Self> {
+    /// The table as ASCII text. `None` if it has no block.
+    pub(crate) fn encode(&self) -> Option<String> {
+        // The last block ends at the trailer.
+        let (_, inner_ends) = self.block_ends.split_last()?;
+        let numbers = [&self.plain_len, &self.plain_checksum].into_iter().chain(inner_ends);
+        let bytes: Vec<u8> = numbers.flat_map(|number| number.to_be_bytes()).collect();
+        Some(BASE64.encode(bytes))
+    }
+
+    /// Undoes [`Self::encode`]. `None` unless the table fits data of `stored_len` bytes.
+    pub(crate) fn decode(text: &[u8], stored_len: u64) -> Option<Self> {
         let bytes = BASE64.decode(text).ok()?;
         let (numbers, []) = bytes.as_chunks() else { return None };
         let mut numbers = numbers.iter().copied().map(u32::from_be_bytes);

@@ -127,7 +127,7 @@ impl HeaderInputs<'_> {
     }
 
     /// The stored content type, or else the type that the file name's extension suggests.
-    fn content_type(&self) -> HeaderValue {
+    pub(super) fn content_type(&self) -> HeaderValue {
         let stored = self.meta.mime.as_ref();
         let stored =
             stored.filter(|mime| !mime.is_empty() && !mime.starts_with(OCTET_STREAM.as_bytes()));

@@ -71,6 +71,22 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
     }
 }
 
+/// Converts an upload that failed, or whose outcome is unknown, into an API error.
+pub(super) fn upload_problem(fid: Fid, error: &WriteError) -> Problem {
+    use Condition::{Expired, Full, NoRoom, OldFormat, Sealed};
+    let mut problem = write_problem(fid, error);
+    if let WriteError::Refused(Refusal {
+        condition: Expired | Full | NoRoom | OldFormat | Sealed,
+        ..
+    })
+    | WriteError::Overloaded(_)
+    | WriteError::Unknown(_) = error
+    {
+        problem.message += "; for a new file, request a new fid from the master";
+    }
+    problem
+}
+
 /// Converts a write or delete that failed, or whose outcome is unknown, into an API error.
 pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
     let code = match error {
@@ -89,5 +105,8 @@ pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
         WriteError::Overloaded(_) => Code::Overloaded,
         WriteError::Unknown(_) => Code::WriteUnknown,
     };
-    Problem::new(code, format!("error writing or deleting needle {fid}: {error}"))
+    let is_sealed =
+        matches!(error, WriteError::Refused(Refusal { condition: Condition::Sealed, .. }));
+    let advice = if is_sealed { ": try again later, and see `dulse status`" } else { "" };
+    Problem::new(code, format!("error writing or deleting needle {fid}: {error}{advice}"))
 }

@@ -6,7 +6,7 @@ use std::{io, ops::Range};
 
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use bytes::Bytes;
-use dulse_shared::{id::Fid, wire::Problem};
+use dulse_shared::{id::Fid, net::stored_gzip::WANTS_STORED, wire::Problem};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream, stream::BoxStream};
 
 use super::{content_headers::etag, error::read_problem, forward, manifest, state::PublicPort};
@@ -26,9 +26,12 @@ pub(super) async fn stream_needle(
     }
     let range = range.unwrap_or(0..needle.data_len());
     let checksum = needle.checksum();
+    let is_as_stored = needle.table().is_none();
     let verified = needle.stream_range(range.clone()).await;
     let verified = verified.map_err(|error| read_problem(fid, &error))?.boxed();
-    Ok(UnsentRange { port: port.clone(), fid, checksum, range }.after(verified).boxed())
+    Ok(UnsentRange { port: port.clone(), fid, checksum, is_as_stored, range }
+        .after(verified)
+        .boxed())
 }
 
 /// The part of a needle that a response has not sent yet.
@@ -37,6 +40,8 @@ struct UnsentRange {
     fid: Fid,
     /// The checksum of the whole needle, which identifies its version.
     checksum: u32,
+    /// Whether the response carries the stored bytes, and not their decompressed form.
+    is_as_stored: bool,
     range: Range<u64>,
 }
 
@@ -68,13 +73,16 @@ impl UnsentRange {
     /// request back and forth, because a replica that fails in its first chunk responds with an
     /// error.
     async fn fetch(&self) -> Option<BoxStream<'static, io::Result<Bytes>>> {
-        let Self { port, fid, checksum, range } = self;
+        let Self { port, fid, checksum, is_as_stored, range } = self;
         let key = port.settings.tokens.read.as_ref();
         let mut request = manifest::request(Method::GET, *fid, key, port).ok()?;
         let range = format!("bytes={}-{}", range.start, range.end - 1);
         request.headers.insert(header::RANGE, range.try_into().ok()?);
         // Ask for a client's gzip as it was uploaded, without decompression.
         request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        if *is_as_stored {
+            request.headers.insert(WANTS_STORED, HeaderValue::from_static("true"));
+        }
         let response = forward::read_around_corruption(port, &request).await?;
         let is_rest = response.status() == StatusCode::PARTIAL_CONTENT
             && *response.headers().get(header::ETAG)? == etag(*checksum);

@@ -477,7 +477,7 @@ fn problem(url: &str, error: &PeerError) -> Problem {
     {
         let text = format!(
             "cannot forward the write to volume server {url} ({source}); nothing was stored: \
-             retry, or assign a new fid"
+             retry, or for a new file, assign a new fid"
         );
         return Problem::new(Code::VolumeReadOnly, text);
     }

@@ -133,10 +133,19 @@ impl Manifest {
     }
 }
 
-/// The code for an error in a manifest or a chunk. Both codes make a read try another replica.
+/// The code for an error in a manifest or a chunk. Unless a chunk no longer exists, the read then
+/// tries another replica.
 pub(super) fn code_of(error: &io::Error) -> Code {
-    if error.kind() == io::ErrorKind::InvalidData { Code::Corrupt } else { Code::VolumeUnavailable }
+    match error.kind() {
+        io::ErrorKind::InvalidData => Code::Corrupt,
+        _ if error.get_ref().is_some_and(|cause| cause.is::<ChunkGone>()) => Code::NotFound,
+        _ => Code::VolumeUnavailable,
+    }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("chunk {0} of this file has expired or was deleted")]
+struct ChunkGone(Fid);
 
 async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
     if needle.data_len() > MAX_STORED_BYTES as u64 {
@@ -195,6 +204,7 @@ async fn read_chunk(
     }
     let cannot = move |code: Option<Code>, why: String| {
         let kind = match code {
+            Some(Code::NotFound | Code::VolumeNotFound) => return io::Error::other(ChunkGone(fid)),
             Some(Code::Corrupt) => io::ErrorKind::InvalidData,
             _ => io::ErrorKind::Other,
         };

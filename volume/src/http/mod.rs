@@ -35,6 +35,7 @@ mod query;
 mod read;
 mod read_retry;
 mod replaced;
+mod responder;
 pub mod reupload;
 mod router;
 mod s3_guard;
@@ -43,6 +44,7 @@ mod source;
 mod startup;
 mod state;
 mod status;
+mod stored_copy;
 #[cfg(test)]
 mod tests;
 mod tokens;

@@ -23,14 +23,14 @@ use tokio_util::sync::CancellationToken;
 use super::{
     content_headers,
     epoch_change::{FailedWrite, reopens_soon},
-    error::{volume_not_here, write_problem},
+    error::{upload_problem, volume_not_here},
     link, manifest_upload,
     needle_path::{self, NeedlePath},
     query::Query,
     replaced::{check_cookie, intact_copy},
     s3_guard::S3Guard,
     state::PublicPort,
-    trust,
+    stored_copy, trust,
     upload::{self, Upload},
 };
 use crate::{
@@ -70,6 +70,9 @@ async fn store(
     let (path, volume, options) = target(state, request, &path)?;
     check_access(state, &volume, path.fid, request).await?;
     let mode = options.put_mode(state, request, &volume, path.fid).await?;
+    let store = &state.settings.store;
+    let announced_bytes = body.announced_len().unwrap_or(0).min(store.shared().max_needle_bytes);
+    let _arrival = store.arriving().count(volume.id(), announced_bytes);
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
@@ -93,6 +96,9 @@ async fn store(
     }
     let mut meta = options.meta(&upload, &request.headers, &volume);
     upload.checksums.add_to(&mut meta.pairs);
+    if state.caller == Caller::Gateway {
+        meta = stored_copy::accept(&request.headers, &upload, meta)?;
+    }
     let needle = NewNeedle {
         key: path.fid.key,
         cookie: path.fid.cookie,
@@ -132,7 +138,7 @@ fn put_problem(state: &PublicPort, request: &Parts, fid: Fid, error: &WriteError
         WriteError::Exists => trust::refuse_overwrite(state, request),
         // Only a restore is conditional on a version of the needle.
         WriteError::NotFound => restore_conflict(fid),
-        _ => write_problem(fid, error),
+        _ => upload_problem(fid, error),
     }
 }
 
@@ -213,7 +219,8 @@ fn target<'a>(
     // Only public callers may write past a volume's size limit, with fids that were assigned before
     // it filled. A gateway takes fids by the thousand and would use up that margin, so it retries
     // in another volume instead.
-    let is_promised = || state.caller != Caller::Gateway && is_within_margin(&volume);
+    let is_promised =
+        || state.caller != Caller::Gateway && is_within_margin(&volume, store.arriving().of(id));
     if options.restore.is_some() {
         check_coding_allows_restore(state, &volume)?;
     }
@@ -226,7 +233,7 @@ fn target<'a>(
         // The epoch has only just ended. The write is repeated once its body has arrived.
         && !(refusal.condition == Condition::Sealed && reopens_soon(&volume, &volume.config()))
     {
-        return Err(write_problem(path.fid, &refusal.into()));
+        return Err(upload_problem(path.fid, &refusal.into()));
     }
     Ok((path, volume, options))
 }

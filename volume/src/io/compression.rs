@@ -4,10 +4,11 @@
 //! that shares the buffer, still need it. Compression is optional. If it saves too little, or lacks
 //! a core, memory or disk space, the file is stored plain.
 
-use std::{io, time::Duration};
+use std::{io, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use flate2::Crc;
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -15,7 +16,7 @@ use super::{
     blocking::on_blocking_pool,
     collector::Collector,
     deflate::Deflater,
-    gunzip::{CorePermits, cores},
+    gunzip::{CorePermits, core_count, cores, run_with_permit},
     randomness::looks_random,
 };
 use crate::{
@@ -30,13 +31,16 @@ const MIN_BYTES: u64 = 2 << 10;
 const INLINE_BYTES: u64 = 16 << 10;
 /// The data that is compressed with one permit, so that a large upload shares the cores.
 const STEP_BYTES: u64 = 1 << 20;
-/// How long an upload waits for its first permit. On a server that is short of CPU, a prompt response
-/// matters more than the space.
-const FIRST_WAIT: Duration = Duration::from_millis(250);
-/// How long an upload waits for each further permit. Others may hold theirs while a disk hangs.
-const LATER_WAIT: Duration = Duration::from_secs(10);
+/// How long an upload of several steps waits for its turn. The wait slows the senders of an import
+/// to the speed of compression.
+const TURN_WAIT: Duration = Duration::from_secs(10);
+/// How long a step may take, with its wait for a core. Others may hold theirs while a disk hangs.
+const STEP_LIMIT: Duration = Duration::from_secs(3);
 
 static CORES: CorePermits = CorePermits::new(cores);
+/// Limits the uploads of several steps that compete for the cores. An upload that has begun then
+/// finishes soon, and a small one waits behind few steps.
+static TURNS: CorePermits = CorePermits::new(cores);
 /// The deflaters that are not in use. Each takes half a megabyte, which is too much to give one to
 /// every thread of the blocking pool.
 static IDLE: Mutex<Vec<Deflater>> = Mutex::new(Vec::new());
@@ -67,79 +71,99 @@ async fn try_compress(
         return Ok(None);
     }
     let plain_len = plain.data.data_len();
-    let mut encoder = Encoder::new(plain.data.clone());
+    let turn = if plain_len > STEP_BYTES {
+        let Ok(turn) = timeout(TURN_WAIT, TURNS.acquire()).await else { return Ok(None) };
+        Some(turn)
+    } else {
+        None
+    };
+    // The first step runs alone, because it usually shows whether the data compresses.
+    let step = |start| run_step(plain.data.clone(), start);
+    let later = stream::iter((STEP_BYTES..plain_len).step_by(STEP_BYTES as usize)).map(step);
+    let mut steps = pin!(stream::once(step(0)).chain(later.buffered(core_count())));
+    let mut member = GzipMember::default();
     let mut output = Collector::for_compression(dir, plain_len);
-    while encoder.position < plain_len {
-        let Some((advanced, piece)) = run_step(encoder).await? else { return Ok(None) };
-        encoder = advanced;
-        let saves_enough = 8 * encoder.output_len <= 7 * encoder.position;
-        if !saves_enough || output.push(piece).await.is_err() {
+    while u64::from(member.crc.amount()) < plain_len {
+        let Ok(Some(step)) = timeout(STEP_LIMIT, steps.next()).await else { return Ok(None) };
+        let piece = member.append(step?, plain_len)?;
+        let saves_enough = 8 * member.len <= 7 * u64::from(member.crc.amount());
+        if !saves_enough || !matches!(timeout(STEP_LIMIT, output.push(piece)).await, Ok(Ok(()))) {
             return Ok(None);
         }
     }
+    drop(turn);
     let Ok((data, checksums)) = output.finish().await else { return Ok(None) };
-    let plain_len = u32::try_from(plain_len).map_err(io::Error::other)?;
-    let table = GzipTable::new(plain_len, plain.checksum, encoder.block_ends);
+    let table = GzipTable::new(member.crc.amount(), plain.checksum, member.block_ends);
     let checksum = checksums.whole();
     let meta = table.add_to(&plain.meta, &checksums);
     Ok(meta.map(|meta| NewNeedle { key: plain.key, cookie: plain.cookie, data, checksum, meta }))
 }
 
-/// Runs the encoder's next step, and returns its output. `None` if no core is free in time.
-async fn run_step(mut encoder: Encoder) -> io::Result<Option<(Encoder, Bytes)>> {
-    if encoder.plain.data_len() <= INLINE_BYTES {
-        return encoder.step().map(|piece| Some((encoder, piece)));
+async fn run_step(plain: NeedleData, start: u64) -> io::Result<Step> {
+    if plain.data_len() <= INLINE_BYTES {
+        return Step::compress(&plain, start);
     }
-    let limit = if encoder.position == 0 { FIRST_WAIT } else { LATER_WAIT };
-    let Ok(Ok(core)) = timeout(limit, CORES.acquire()).await else { return Ok(None) };
-    on_blocking_pool(move || {
-        // The work holds the permit, because it continues even if its caller is cancelled.
-        let _core = core;
-        encoder.step().map(|piece| Some((encoder, piece)))
-    })
-    .await
+    run_with_permit(&CORES, move || Step::compress(&plain, start)).await
 }
 
-/// Writes the gzip member of one needle.
-struct Encoder {
-    plain: NeedleData,
-    /// The length of the plain data that has been compressed.
-    position: u64,
-    /// The CRC-32 of that data, for gzip's trailer.
+/// The compressed form of up to [`STEP_BYTES`]. The first step begins with the gzip header.
+struct Step {
+    output: Vec<u8>,
+    /// The offset in `output` at which each block ends.
+    block_ends: Vec<usize>,
+    /// The CRC-32 and the length of the plain data.
     crc: Crc,
-    output_len: u64,
+}
+
+impl Step {
+    /// Compresses the part of `plain` that begins at `start`. Blocks.
+    fn compress(plain: &NeedleData, start: u64) -> io::Result<Self> {
+        let idle = IDLE.lock().pop();
+        let mut deflater = idle.unwrap_or_else(Deflater::new);
+        let len = plain.data_len();
+        let end = len.min(start + STEP_BYTES);
+        let output = Vec::with_capacity((end - start) as usize / 2);
+        let mut step = Self { output, block_ends: Vec::new(), crc: Crc::new() };
+        if start == 0 {
+            step.output.extend(GZIP_HEADER);
+        }
+        for position in (start..end).step_by(GZIP_BLOCK_BYTES) {
+            let block = plain.read_at(position, GZIP_BLOCK_BYTES.min((end - position) as usize))?;
+            let is_last = position + block.len() as u64 == len;
+            step.crc.update(&block);
+            step.output.extend_from_slice(deflater.deflate(&block, is_last)?);
+            step.block_ends.push(step.output.len());
+        }
+        IDLE.lock().push(deflater);
+        Ok(step)
+    }
+}
+
+/// Joins the steps of one needle into a gzip member.
+#[derive(Default)]
+struct GzipMember {
+    /// The CRC-32 and the length of the plain data so far, for gzip's trailer.
+    crc: Crc,
+    len: u64,
     block_ends: Vec<u32>,
 }
 
-impl Encoder {
-    fn new(plain: NeedleData) -> Self {
-        Self { plain, position: 0, crc: Crc::new(), output_len: 0, block_ends: Vec::new() }
-    }
-
-    /// Compresses the next [`STEP_BYTES`], and returns the output. Blocks.
-    fn step(&mut self) -> io::Result<Bytes> {
-        let idle = IDLE.lock().pop();
-        let mut deflater = idle.unwrap_or_else(Deflater::new);
-        let len = self.plain.data_len();
-        let end = len.min(self.position + STEP_BYTES);
-        let mut output = Vec::with_capacity((end - self.position) as usize / 2);
-        if self.position == 0 {
-            output.extend(GZIP_HEADER);
+impl GzipMember {
+    /// Returns the bytes that the next `step` adds, with the trailer if it completes `plain_len`.
+    fn append(&mut self, step: Step, plain_len: u64) -> io::Result<Bytes> {
+        let Step { mut output, block_ends, crc } = step;
+        for end in block_ends {
+            self.block_ends.push((self.len + end as u64).try_into().map_err(io::Error::other)?);
         }
-        while self.position < end {
-            let block_len = GZIP_BLOCK_BYTES.min((end - self.position) as usize);
-            let block = self.plain.read_at(self.position, block_len)?;
-            self.crc.update(&block);
-            self.position += block_len as u64;
-            output.extend_from_slice(deflater.deflate(&block, self.position == len)?);
-            let block_end = self.output_len + output.len() as u64;
-            self.block_ends.push(block_end.try_into().map_err(io::Error::other)?);
+        if self.len == 0 {
+            self.crc = crc;
+        } else {
+            self.crc.combine(&crc);
         }
-        if self.position == len {
+        if u64::from(self.crc.amount()) == plain_len {
             output.extend([self.crc.sum(), self.crc.amount()].map(u32::to_le_bytes).as_flattened());
         }
-        IDLE.lock().push(deflater);
-        self.output_len += output.len() as u64;
+        self.len += output.len() as u64;
         Ok(output.into())
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct PlainChunks {
     pending: Bytes,
     /// The range of the plain data that has not been returned yet.
     left: Range<u64>,
-    /// The checksum of the plain data before `left`, if the range began with the first block.
+    /// The checksum of the plain data before `left`, if the range began at 0.
     crc: Option<u32>,
 }
 
@@ -66,7 +66,7 @@ impl PlainChunks {
         let left = range.start..range.end.min(table.plain_len());
         let blocks = table.blocks_of(&left);
         let stored = needle.verified_chunks(table.stored_range(&blocks)).await?;
-        let crc = (blocks.start == 0).then_some(0);
+        let crc = (left.start == 0).then_some(0);
         Ok(Self { stored, table, pending: Bytes::new(), left, crc })
     }
 
@@ -76,20 +76,29 @@ impl PlainChunks {
         }
         yield_now().await;
         let mut blocks = self.table.blocks_of(&self.left);
-        let most = (response_memory::share(STEP_BYTES) / GZIP_BLOCK_BYTES).max(1);
-        blocks.end = blocks.end.min(blocks.start + most);
+        let longest = response_memory::share(STEP_BYTES);
+        blocks.end = blocks.end.min(blocks.start + (longest / GZIP_BLOCK_BYTES).max(1));
         let covered = self.table.plain_range(&blocks);
         let plain = self.decompress(blocks, (covered.end - covered.start) as usize).await?;
-        self.crc = self.crc.map(|crc| append_crc(crc, &plain));
+        let start = self.left.start;
+        let end = self.left.end.min(covered.end).min(start + longest as u64);
+        let mut piece =
+            plain.slice((start - covered.start) as usize..(end - covered.start) as usize);
+        self.left.start = end;
+        self.crc = self.crc.map(|crc| append_crc(crc, &piece));
         if let Some(crc) = self.crc
-            && covered.end == self.table.plain_len()
+            && end == self.table.plain_len()
         {
             check_plain(self.stored.needle.context(), &self.table, crc)?;
         }
-        let end = self.left.end.min(covered.end);
-        let wanted = (self.left.start - covered.start) as usize..(end - covered.start) as usize;
-        self.left.start = end;
-        Ok(Some(plain.slice(wanted)))
+        if longest < GZIP_BLOCK_BYTES {
+            // Memory is short, so a stalled client must keep neither form of the block. The next
+            // piece reads and decompresses it again.
+            piece = ResponseMemory::piece(piece.len()).with(piece.to_vec());
+            self.pending = Bytes::new();
+            self.stored.rewind(self.table.stored_range(&self.table.blocks_of(&self.left)).start);
+        }
+        Ok(Some(piece))
     }
 
     async fn decompress(&mut self, blocks: Range<usize>, len: usize) -> Result<Bytes, ReadError> {

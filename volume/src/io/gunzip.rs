@@ -6,12 +6,13 @@
 
 use std::{
     io::{self, BufRead, Read},
+    ops::Range,
     sync::LazyLock,
 };
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::{bufread::MultiGzDecoder, read};
-use futures_util::{Stream, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, future::ready, stream};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -33,7 +34,13 @@ const PIECE_BYTES: usize = 64 << 10;
 pub(crate) type CorePermits = LazyLock<Semaphore>;
 
 pub(crate) fn cores() -> Semaphore {
-    Semaphore::new(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
+    Semaphore::new(core_count())
+}
+
+pub(crate) fn core_count() -> usize {
+    static COUNT: LazyLock<usize> =
+        LazyLock::new(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get));
+    *COUNT
 }
 
 /// Runs long work on the blocking pool, once one of the `cores` permits is free.
@@ -100,6 +107,25 @@ where
     let walk =
         GunzipStream { input: Box::pin(input), decoder: MultiGzDecoder::new(arrived), sent: 0 };
     stream::try_unfold(walk, GunzipStream::next)
+}
+
+/// Like [`decompress`], for a range of the output. All that precedes it is decompressed too.
+pub(crate) fn decompress_range<S>(
+    input: S,
+    range: Range<u64>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static
+where
+    S: Stream<Item = io::Result<Bytes>> + Send + 'static,
+{
+    decompress(input).scan(0, move |position: &mut u64, piece| {
+        let start = *position;
+        let part = piece.map(|piece| {
+            *position += piece.len() as u64;
+            let within = |offset: u64| (offset.clamp(start, *position) - start) as usize;
+            piece.slice(within(range.start)..within(range.end))
+        });
+        ready((start < range.end).then_some(part))
+    })
 }
 
 /// Returns the decompressed length of a gzip stream.

@@ -11,16 +11,17 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use super::{
     blocking::on_blocking_pool,
-    decompression::PlainChunks,
-    reader::{ReadError, ReadableVolume},
+    decompression::{PlainChunks, decompress_whole},
+    reader::{ReadError, ReadableVolume, is_streamed},
     stored_needle::{StoredChunks, StoredNeedle, VersionId},
 };
 use crate::{
     engine::{needle_data::NeedleData, volume::Located},
-    format::{DataLen, GzipTable, Head, NeedleMeta, Tail},
+    format::{DataLen, GzipTable, Head, Needle, NeedleMeta, Tail},
 };
 
-/// A large needle whose head and tail have been read and verified, but whose data has not.
+/// A needle whose head and tail have been read and verified, but whose data is too large to read at
+/// once, or has not been decompressed.
 #[derive(Clone, Debug)]
 pub struct LargeNeedle {
     stored: StoredNeedle,
@@ -40,6 +41,47 @@ impl LargeNeedle {
         let table = GzipTable::remove_from(&mut stored.tail.meta, stored.data_len);
         let table = table.map_err(|error| stored.context().corrupt(&error))?.map(Arc::new);
         Ok(Self { stored, cookie: head.header().cookie, table })
+    }
+
+    /// Keeps the verified stored `data` of a small needle, so that it is not read again.
+    pub(super) fn with_verified_data(mut self, data: Bytes) -> Self {
+        self.stored.verified_data = Some(data);
+        self
+    }
+
+    /// The whole plain needle, if it is compressed, small and read already.
+    pub(super) async fn decompress_small(&self) -> Result<Option<Needle>, ReadError> {
+        let (Some(table), Some(data)) = (&self.table, &self.stored.verified_data) else {
+            return Ok(None);
+        };
+        if is_streamed(self.meta().body_len(table.plain_len())) {
+            return Ok(None);
+        }
+        let context = self.stored.context();
+        Ok(Some(Needle {
+            cookie: self.cookie,
+            key: context.key,
+            size: self.stored.located.body_len(),
+            data: decompress_whole(context, table, data).await?,
+            checksum: table.plain_checksum(),
+            meta: self.meta().clone(),
+            ts: self.stored.tail.ts,
+        }))
+    }
+
+    /// The table of the stored data, if dulse has compressed it.
+    pub(crate) fn table(&self) -> Option<&GzipTable> {
+        self.table.as_deref()
+    }
+
+    /// The CRC-32C of the data as it is stored.
+    pub(crate) fn stored_checksum(&self) -> u32 {
+        self.stored.tail.stored_checksum
+    }
+
+    /// Makes the stored bytes the needle's data, with their length and checksum.
+    pub(crate) fn into_stored(self) -> Self {
+        Self { table: None, ..self }
     }
 
     pub(crate) fn cookie(&self) -> Cookie {
@@ -111,7 +153,7 @@ impl LargeNeedle {
 
     /// Whether [`Self::stream_range`] costs little more than [`Self::stream`] for all of the data.
     pub(crate) fn is_verified_in_blocks(&self) -> bool {
-        self.table.is_some() || self.stored.has_block_checksums()
+        self.table.is_some() || self.stored.is_verified_in_parts()
     }
 
     /// Whether the needle's data equals `data`, whose checksum is `checksum`. It is read only if

@@ -10,7 +10,6 @@ use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use super::{
     blocking::on_blocking_pool,
-    decompression::decompress_whole,
     file_read::FileRead,
     large_needle::LargeNeedle,
     response_memory::{self, ResponseMemory},
@@ -81,7 +80,7 @@ impl ReadableVolume for Volume {
 pub enum Found {
     /// The needle was read and verified completely.
     Whole(Needle),
-    /// Only the needle's head and tail are verified so far. Its data is streamed.
+    /// The needle's data is streamed, and verified or decompressed meanwhile.
     Large(LargeNeedle),
 }
 
@@ -100,6 +99,12 @@ impl Found {
             Self::Whole(needle) => needle.checksum == crc,
             Self::Large(needle) => needle.has_checksum(crc),
         }
+    }
+
+    /// Decompresses a small needle that [`find_needle`] has left compressed.
+    pub(crate) async fn into_whole_if_small(self) -> Result<Self, ReadError> {
+        let Self::Large(needle) = &self else { return Ok(self) };
+        Ok(Box::pin(needle.decompress_small()).await?.map_or(self, Self::Whole))
     }
 
     pub(crate) fn version(&self, volume: VolumeId) -> VersionId {
@@ -150,12 +155,12 @@ pub async fn read_needle(
     key: NeedleKey,
     cookie: Cookie,
 ) -> Result<Found, ReadError> {
-    read_confirmed(volume, key, cookie, false).await
+    find_needle(volume, key, cookie, false).await?.into_whole_if_small().await
 }
 
-/// Like [`read_needle`]. With `is_confirmed` it needs no lease: all other replicas have just
-/// confirmed that they know no newer epoch.
-pub(crate) async fn read_confirmed(
+/// Like [`read_needle`], but decompresses nothing yet. With `is_confirmed` it needs no lease: all
+/// other replicas have just confirmed that they know no newer epoch.
+pub(crate) async fn find_needle(
     volume: &Arc<Volume>,
     key: NeedleKey,
     cookie: Cookie,
@@ -166,7 +171,8 @@ pub(crate) async fn read_confirmed(
     if let Some(reason) = volume.scrubbed().reason_to_refuse(located.place()) {
         return Err(ReadContext { volume: &**volume, key }.corrupt(&reason));
     }
-    read_located(volume, key, cookie, Located { fails_fast: true, ..located }).await
+    volume.dir().clients.note_use();
+    find_located(volume, key, cookie, Located { fails_fast: true, ..located }).await
 }
 
 /// Reads and verifies a needle's record.
@@ -176,35 +182,43 @@ pub(crate) async fn read_located(
     cookie: Cookie,
     located: Located,
 ) -> Result<Found, ReadError> {
+    find_located(volume, key, cookie, located).await?.into_whole_if_small().await
+}
+
+async fn find_located(
+    volume: &Arc<impl ReadableVolume>,
+    key: NeedleKey,
+    cookie: Cookie,
+    located: Located,
+) -> Result<Found, ReadError> {
     let context = ReadContext { volume: &**volume, key };
-    let stream = async |located| {
-        Box::pin(read_large(volume.clone(), key, located, Some(cookie))).await.map(Found::Large)
-    };
     if is_streamed(located.body_len().into()) {
-        return stream(located).await;
+        let needle = Box::pin(read_large(volume.clone(), key, located, Some(cookie))).await?;
+        return Ok(Found::Large(needle));
     }
     let len = record_len(located.body_len(), volume.version());
     let record = read_record(&located, 0..len).await.map_err(|error| context.io(error))?;
-    let mut needle = Needle::decode(record, volume.version(), located.is_own)
+    let needle = Needle::decode(record.clone(), volume.version(), located.is_own)
         .map_err(|error| context.corrupt(&error))?;
     context.check(needle.key, needle.size, &located)?;
     check_cookie(context, &located, needle.cookie, cookie)?;
     if is_expired(context.volume, &needle.meta, needle.ts) {
         return Err(ReadError::NotFound);
     }
-    let table = GzipTable::remove_from(&mut needle.meta, needle.data.len() as u64);
-    if let Some(table) = table.map_err(|error| context.corrupt(&error))? {
-        if is_streamed(needle.meta.body_len(table.plain_len())) {
-            return stream(located).await;
-        }
-        needle.data = Box::pin(decompress_whole(context, &table, &needle.data)).await?;
-        needle.checksum = table.plain_checksum();
+    if !needle.meta.is_gzipped || !GzipTable::is_in(&needle.meta) {
+        return Ok(Found::Whole(needle));
     }
-    Ok(Found::Whole(needle))
+    let head = parse_head(context, &record[..HEAD_LEN])?;
+    let tail = head.parse_tail(record.slice(head.tail_start() as usize..), located.is_own);
+    let tail = tail.map_err(|error| context.corrupt(&error))?;
+    let compressed = LargeNeedle::new(volume.clone(), located, &head, tail)?;
+    // A stalled client would keep the stored bytes in memory.
+    let is_kept = !is_streamed(compressed.data_len()) || !response_memory::is_short();
+    Ok(Found::Large(if is_kept { compressed.with_verified_data(needle.data) } else { compressed }))
 }
 
 /// Whether a needle with a body of `len` bytes is streamed, instead of being read whole.
-fn is_streamed(len: u64) -> bool {
+pub(super) fn is_streamed(len: u64) -> bool {
     let is_small = len <= response_memory::SMALL_BYTES.into();
     len > WHOLE_BODY_BYTES.into() || (!is_small && response_memory::is_short())
 }
@@ -329,15 +343,19 @@ pub(crate) async fn read_frame(
     located: &Located,
 ) -> Result<(Head, Tail), ReadError> {
     let bytes = read_record(located, 0..HEAD_LEN as u64).await.map_err(|e| context.io(e))?;
-    let mut head = [0; HEAD_LEN];
-    head.copy_from_slice(&bytes);
-    let corrupt = |error| context.corrupt(&error);
-    let head = Head::parse(&head, context.volume.version()).map_err(corrupt)?;
+    let head = parse_head(context, &bytes)?;
     let tail = read_record(located, head.tail_start()..head.record_len()).await;
     let tail = tail.map_err(|error| context.io(error))?;
-    let tail = head.parse_tail(tail, located.is_own).map_err(corrupt)?;
+    let tail = head.parse_tail(tail, located.is_own).map_err(|error| context.corrupt(&error))?;
     context.check(head.header().key, head.header().size, located)?;
     Ok((head, tail))
+}
+
+/// Parses the first [`HEAD_LEN`] `bytes` of a record.
+fn parse_head(context: ReadContext<'_>, bytes: &[u8]) -> Result<Head, ReadError> {
+    let mut head = [0; HEAD_LEN];
+    head.copy_from_slice(bytes);
+    Head::parse(&head, context.volume.version()).map_err(|error| context.corrupt(&error))
 }
 
 /// Reads part of a record.

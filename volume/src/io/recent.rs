@@ -29,7 +29,7 @@ impl<K: Ord + Copy, V> FifoCache<K, V> {
         Self::new(Pool::ReadCaches.bytes() as usize / 2)
     }
 
-    fn new(max_bytes: usize) -> Self {
+    pub(crate) fn new(max_bytes: usize) -> Self {
         let entries = Entries { values: BTreeMap::new(), order: VecDeque::new(), bytes: 0 };
         Self { max_bytes, entries: Mutex::new(entries) }
     }

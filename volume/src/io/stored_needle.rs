@@ -56,10 +56,12 @@ pub(crate) struct VersionId {
 pub(super) struct StoredNeedle {
     volume: Arc<dyn ReadableVolume>,
     key: NeedleKey,
-    located: Located,
+    pub(super) located: Located,
     data_start: u64,
     pub(super) data_len: u64,
     pub(super) tail: Tail,
+    /// The needle's verified data, if it is small and has been read already.
+    pub(super) verified_data: Option<Bytes>,
     /// The needle's encoded block checksums, if it stores any. They have been removed from the
     /// pairs in `tail`.
     stored_blocks: Option<Bytes>,
@@ -80,6 +82,7 @@ impl StoredNeedle {
             data_len: u64::from(head.data_len()),
             located,
             tail,
+            verified_data: None,
         }
     }
 
@@ -106,11 +109,11 @@ impl StoredNeedle {
         range: Range<u64>,
     ) -> Result<StoredChunks, ReadError> {
         let blocks = match self.known_blocks() {
-            Some(blocks) => blocks,
-            None => self.compute_blocks(None).await?,
+            None if self.verified_data.is_none() => Some(self.compute_blocks(None).await?),
+            blocks => blocks,
         };
         let range = range.start..range.end.min(self.data_len);
-        Ok(StoredChunks::new(self, Some(blocks), range))
+        Ok(StoredChunks::new(self, blocks, range))
     }
 
     pub(super) fn version(&self) -> VersionId {
@@ -119,8 +122,9 @@ impl StoredNeedle {
         VersionId { volume, key: self.key, ts: self.tail.ts, len: self.data_len, checksum }
     }
 
-    pub(super) fn has_block_checksums(&self) -> bool {
-        self.stored_blocks.is_some()
+    /// Whether a part of the data can be verified without reading the rest.
+    pub(super) fn is_verified_in_parts(&self) -> bool {
+        self.stored_blocks.is_some() || self.verified_data.is_some()
     }
 
     fn known_blocks(&self) -> Option<Arc<BlockChecksums>> {
@@ -184,8 +188,8 @@ impl StoredNeedle {
 /// A range of a large needle's stored data, which is read in chunks.
 pub(super) struct StoredChunks {
     pub(super) needle: StoredNeedle,
-    /// The needle's block checksums. If `None`, the stream covers the whole needle, and is verified
-    /// at its end.
+    /// The needle's block checksums. If `None`, the data is verified already, or the stream covers
+    /// the whole needle and is verified at its end.
     blocks: Option<Arc<BlockChecksums>>,
     /// The byte range that has not been sent yet.
     left: Range<u64>,
@@ -205,6 +209,11 @@ impl StoredChunks {
         if self.left.is_empty() {
             return Ok(None);
         }
+        if let Some(data) = &self.needle.verified_data {
+            let chunk = data.slice(self.left.start as usize..self.left.end as usize);
+            self.left.start = self.left.end;
+            return Ok(Some(chunk));
+        }
         let start = self.cover(self.left.clone()).start;
         let chunk = self.take_chunk(start).await;
         let chunk = chunk.map_err(|error| self.needle.context().io(error))?;
@@ -213,6 +222,13 @@ impl StoredChunks {
         let wanted = (self.left.start - start) as usize..(end - start) as usize;
         self.left.start = end;
         Ok(Some(chunk.slice(wanted)))
+    }
+
+    /// Makes the next chunk begin at `position`, and frees what was read ahead. Only for chunks from
+    /// [`StoredNeedle::verified_chunks`].
+    pub(super) fn rewind(&mut self, position: u64) {
+        self.left.start = position;
+        self.reading = None;
     }
 
     async fn verify(&mut self, start: u64, chunk: &[u8]) -> Result<(), ReadError> {

@@ -148,7 +148,7 @@ impl Server {
         let url = listener.address.to_string();
         let routine = Routine {
             scrub_interval: None,
-            scrub_bytes_per_sec: NonZeroU64::MAX,
+            scrub_bytes_per_sec: Some(NonZeroU64::MAX),
             quiet_after_start: Duration::ZERO,
             garbage_threshold: None,
         };

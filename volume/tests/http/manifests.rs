@@ -113,3 +113,15 @@ async fn every_spelling_of_cm_false_keeps_the_chunks() {
         assert_eq!(chunks_left(&server).await, 2);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_whose_chunk_is_gone_is_not_found() {
+    let server = Server::start().await;
+    let manifest = with_chunks(&server, r#"{"chunks":[{"fid":$A,"size":6}]}"#).await;
+    assert_eq!(server.put(&format!("{FID}?cm=true"), &manifest).await.status, 201);
+    assert_eq!(server.head(FID).await.header("content-length"), "6");
+    server.delete(&format!("/{}", CHUNKS[0].0)).await;
+    for answer in [server.get(FID).await, server.head(FID).await] {
+        assert_eq!((answer.status.as_u16(), answer.header("retry-after")), (404, ""));
+    }
+}

@@ -144,7 +144,8 @@ async fn gzipped_needles_are_sent_as_stored_or_decompressed() {
             assert_eq!(head.header("content-length"), plain.len().to_string(), "{path}");
         }
     }
-    assert_eq!(server.get("/3,03637037d6").await.header("accept-ranges"), "none");
+    let resumed = server.read_with("/3,03637037d6", "range", "bytes=5000000-").await;
+    assert!(resumed.status == StatusCode::PARTIAL_CONTENT && resumed.body == long[5_000_000..]);
     let answer = server.read_with(FID, "range", "bytes=0-7").await;
     assert_eq!((answer.status, answer.text()), (StatusCode::PARTIAL_CONTENT, "compress"));
 }

@@ -126,7 +126,7 @@ impl S3Error {
         let header = |(name, value): (_, String)| {
             Some((HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).ok()?))
         };
-        self.0.headers.extend(headers.into_iter().filter_map(header));
+        self.0.headers.extend(HeaderMap::from_iter(headers.into_iter().filter_map(header)));
         self
     }
 }

@@ -15,6 +15,7 @@ use dulse_shared::{
     net::{
         gateway::LocalVolumes,
         server::Answer,
+        stored_gzip::{GZIP_TABLE, SOURCE_ETAG, WANTS_STORED},
         token::{Claim, TokenKeys},
     },
     wire::{AssignResponse, Code, Problem, ProblemBody, route},
@@ -25,7 +26,9 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use super::{
-    needles::{BUFFERED_BYTES, FidRequest, Needle, NeedleBody, NeedleStore},
+    needles::{
+        BUFFERED_BYTES, FidRequest, Needle, NeedleBody, NeedleStore, StoredForm, StoredNeedle,
+    },
     record::Record,
 };
 use crate::error::{Error, Result};
@@ -120,6 +123,12 @@ impl NeedleStore for HttpNeedles {
             // another volume.
             request = request.header(header::EXPECT, "100-continue");
         }
+        if let Some(StoredForm { etag, table }) = body.copied {
+            request = request.header(SOURCE_ETAG, etag);
+            if let Some(table) = table {
+                request = request.header(GZIP_TABLE, table);
+            }
+        }
         if let Some(custody) = body.custody {
             request = request.extension(custody);
         }
@@ -164,12 +173,24 @@ impl NeedleStore for HttpNeedles {
         if response.status() != range.map_or(StatusCode::OK, |_| StatusCode::PARTIAL_CONTENT) {
             return Err(Error::internal(format!("a needle read returned {}", response.status())));
         }
-        let missing = || {
-            Error::Corrupt(
-                "a needle of the object has no S3 record: run `dulse s3 check`".to_owned(),
-            )
+        Ok((record_of(&response).ok_or_else(missing_record)?, response.into_body()))
+    }
+
+    fn has_stored_reads(&self) -> bool {
+        true
+    }
+
+    async fn read_as_stored(&self, fid: Fid) -> Result<StoredNeedle> {
+        let request = self.request(Method::GET, fid, RAW, true).header(WANTS_STORED, "true");
+        let response = send(&*self.volumes, request).await?;
+        let record = record_of(&response).ok_or_else(missing_record)?;
+        let len = header_text(&response, "content-length").and_then(|len| len.parse().ok());
+        let headers = response.headers();
+        let (Some(len), Some(etag)) = (len, headers.get(header::ETAG).cloned()) else {
+            return Err(Error::internal("a needle read returned no length or no ETag"));
         };
-        Ok((record_of(&response).ok_or_else(missing)?, response.into_body()))
+        let form = StoredForm { etag, table: headers.get(GZIP_TABLE).cloned() };
+        Ok(StoredNeedle { record, form, len, body: response.into_body() })
     }
 
     async fn read_small(&self, fid: Fid, size: u64) -> Option<(Record, Bytes)> {
@@ -204,6 +225,10 @@ fn header_text<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
 
 fn record_of(response: &Response) -> Option<Record> {
     Record::decode(header_text(response, RECORD)?)
+}
+
+fn missing_record() -> Error {
+    Error::Corrupt("a needle of the object has no S3 record: run `dulse s3 check`".to_owned())
 }
 
 async fn send(server: &dyn HttpTransport, request: Builder) -> Result<Response, Problem> {

@@ -26,6 +26,7 @@ use tokio::sync::Notify;
 
 use super::{
     checksums::{self, Hasher},
+    copy::SourceNeedles,
     encryption::segments::{Encryptor, stored_size},
     fids::{NewNeedle, SizeClass},
     needles::{BUFFERED_BYTES, NeedleBody},
@@ -45,7 +46,7 @@ use crate::{
 
 /// The maximum number of needles in flight for one upload. One receives bytes while the others are
 /// being synced.
-const CONCURRENT_PIECES: usize = 4;
+pub(super) const CONCURRENT_PIECES: usize = 4;
 /// The maximum number of volumes that are tried for one needle.
 const MAX_ATTEMPTS: usize = 10;
 /// The pause before a needle's second attempt. It doubles each time, to 2.6 s in total, because the
@@ -70,6 +71,8 @@ pub struct Payload {
     /// again.
     pub authorized_rows: Option<Box<UploadRows>>,
     pub sse: Option<Sse>,
+    /// For a copy: the needles that hold the same bytes as `body`.
+    pub source_needles: Option<Box<SourceNeedles>>,
 }
 
 /// A callback that inspects an upload's bucket and new version. Returning an error cancels the
@@ -89,6 +92,7 @@ impl Payload {
             on_version: None,
             authorized_rows: None,
             sse: None,
+            source_needles: None,
         }
     }
 }
@@ -134,9 +138,9 @@ struct Declared {
     trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
 }
 
-struct Digests {
-    etag: String,
-    checksums: Checksums,
+pub(super) struct Digests {
+    pub(super) etag: String,
+    pub(super) checksums: Checksums,
 }
 
 /// The HTTP body of one needle, which reads the next `remaining` bytes of the upload.
@@ -230,6 +234,17 @@ impl Plaintext {
         Poll::Ready(self.verified.insert(verified).as_ref().map(drop).map_err(Error::clone))
     }
 
+    /// Reads a body of `size` bytes only for its digests.
+    async fn digest_all(&mut self, size: u64) -> Result<Digests> {
+        let mut left = size;
+        while left > 0 {
+            let bytes = poll_fn(|context| self.poll_bytes(left, context)).await;
+            let bytes = bytes.map_err(invalid_body)?;
+            left -= bytes.ok_or_else(|| invalid_body("the source ends early"))?.len() as u64;
+        }
+        self.verify_digests()
+    }
+
     fn verify_digests(&mut self) -> Result<Digests> {
         let md5 = self.md5.finish();
         let computed = std::mem::replace(&mut self.hasher, Hasher::new(|_| false)).finish();
@@ -254,7 +269,7 @@ pub(crate) async fn ingest(
     encryptor: Option<Box<Encryptor>>,
     record: &Record,
 ) -> Result<Ingested> {
-    let Payload { body, size, md5, checksums, algorithms, trailer, .. } = payload;
+    let Payload { body, size, md5, checksums, algorithms, trailer, source_needles, .. } = payload;
     let hasher = Hasher::new(|name| {
         checksums.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)
     });
@@ -266,6 +281,15 @@ pub(crate) async fn ingest(
         declared: Declared { md5, checksums, trailer },
         verified: None,
     };
+    if let (Some(source), None) = (source_needles, &encryptor) {
+        // The unread body keeps the source's download registered.
+        let Digests { etag, checksums } = match source.digests(&algorithms) {
+            Some(digests) => digests,
+            None => Box::pin(plaintext.digest_all(size)).await?,
+        };
+        let (data, needles) = Box::pin(source.copy(storage, record)).await?.into_iter().unzip();
+        return Ok(Ingested { data, needles, etag, checksums });
+    }
     if size == 0 {
         poll_fn(|context| plaintext.poll_verified(context)).await?;
     }
@@ -350,7 +374,7 @@ pub(crate) async fn store_bytes(
 /// Stores one needle, trying one volume after another, each with a new fid, for as long as
 /// `next_body` can restart the body. `may_leave` says whether an attempt may be cancelled because
 /// its disk has stalled.
-async fn store_needle(
+pub(super) async fn store_needle(
     storage: &Storage,
     record: &Record,
     size: u64,

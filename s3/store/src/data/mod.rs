@@ -5,6 +5,7 @@ pub mod amendment;
 pub mod arrival;
 pub mod checksums;
 pub mod completion;
+pub mod copy;
 pub(crate) mod downloads;
 pub mod encryption;
 pub(crate) mod fids;

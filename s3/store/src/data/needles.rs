@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
 use dulse_shared::{id::Fid, protocol::body_custody::BodyCustody, wire::ChunkList};
+use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
@@ -57,11 +58,29 @@ pub struct NeedleBody {
     pub(super) data: Body,
     /// The offer of custody, if the sender would otherwise keep the bytes for a retry.
     pub(super) custody: Option<BodyCustody>,
+    /// Set if the body has the stored bytes of another needle.
+    pub(super) copied: Option<StoredForm>,
+}
+
+/// What a volume server needs to verify a needle's stored bytes, and to store them again.
+#[derive(Clone)]
+pub struct StoredForm {
+    pub(super) etag: HeaderValue,
+    /// The table of the bytes, if they are compressed.
+    pub(super) table: Option<HeaderValue>,
+}
+
+/// A needle as it is stored, perhaps compressed.
+pub struct StoredNeedle {
+    pub(super) record: Record,
+    pub(super) form: StoredForm,
+    pub(super) len: u64,
+    pub(super) body: Body,
 }
 
 impl From<Body> for NeedleBody {
     fn from(data: Body) -> Self {
-        Self { data, custody: None }
+        Self { data, custody: None, copied: None }
     }
 }
 
@@ -100,6 +119,16 @@ pub trait NeedleStore: Send + Sync {
     /// Reads a needle's record and bytes. For a manifest, the bytes are those of the needles that
     /// it lists.
     async fn read(&self, fid: Fid, range: Option<Range<u64>>) -> Result<(Record, Body)>;
+
+    /// Whether the store has [`Self::read_as_stored`]. Simulations do not.
+    fn has_stored_reads(&self) -> bool {
+        false
+    }
+
+    /// Reads a whole needle without decompressing it.
+    async fn read_as_stored(&self, _fid: Fid) -> Result<StoredNeedle> {
+        Err(Error::internal("this needle store has no stored reads"))
+    }
 
     /// Reads a whole small needle by a faster path. `None` means only that the caller must fall
     /// back to `read`.

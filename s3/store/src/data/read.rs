@@ -8,7 +8,11 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::BodyExt;
 
-use super::{needles::NeedleStore, record::Record, storage::Storage};
+use super::{
+    needles::{NeedleStore, StoredNeedle},
+    record::Record,
+    storage::Storage,
+};
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -20,6 +24,8 @@ use crate::{
 /// The largest needle for the small-read path, in which a volume server reads it whole, together
 /// with its record.
 const SMALL_BYTES: u64 = 960 << 10;
+/// How much of a needle the small-read path may decompress in vain, for a range.
+const MAX_UNWANTED_BYTES: u64 = 64 << 10;
 
 /// The requested bytes of one needle.
 struct Slice {
@@ -40,6 +46,27 @@ pub async fn read(
         return Err(mismatch(path));
     }
     read_stored(storage, path, object, range).await
+}
+
+/// Reads a whole unencrypted object as its stored gzip, with that length. `None` unless it is one
+/// needle that dulse has compressed.
+pub async fn read_gzip(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+) -> Result<Option<(u64, Body)>> {
+    let [piece] = object.data[..] else { return Ok(None) };
+    if object.upload.is_some() || object.encryption.is_some() || !storage.needles.has_stored_reads()
+    {
+        return Ok(None);
+    }
+    let download = storage.downloads.begin(piece.fid, storage.store.clock.boot());
+    let StoredNeedle { record, form, len, body } =
+        storage.needles.read_as_stored(piece.fid).await?;
+    if !record.belongs_to(path, object, 0) {
+        return Err(mismatch(path));
+    }
+    Ok(form.table.map(|_| (len, keeping(download, body))))
 }
 
 /// Reads a range of an object's stored bytes, which are ciphertext if it is encrypted. The first
@@ -67,6 +94,9 @@ async fn read_small(
 ) -> Option<Bytes> {
     let [piece] = object.data[..] else { return None };
     if range.is_empty() || piece.size > SMALL_BYTES || object.upload.is_some() {
+        return None;
+    }
+    if piece.size - (range.end - range.start).min(piece.size) > MAX_UNWANTED_BYTES {
         return None;
     }
     let (record, data) = needles.read_small(piece.fid, piece.size).await?;
@@ -97,11 +127,15 @@ async fn stream(
         let rest = rest.map_err(axum::Error::new).map_ok(Body::into_data_stream).try_flatten();
         body = Body::from_stream(body.into_data_stream().chain(rest));
     }
-    // The closure keeps the download registered for as long as the body lives.
-    Ok(Body::new(body.map_err(move |error| {
+    Ok(keeping(download, body))
+}
+
+/// Keeps a download registered for as long as its body lives.
+fn keeping(download: impl Send + 'static, body: Body) -> Body {
+    Body::new(body.map_err(move |error| {
         let _registered = &download;
         error
-    })))
+    }))
 }
 
 fn slices(object: &Object, wanted: &Range<u64>) -> Vec<Slice> {
@@ -129,7 +163,7 @@ async fn open(
     if record.belongs_to(path, object, slice.offset) { Ok(body) } else { Err(mismatch(path)) }
 }
 
-fn mismatch(path: ObjectPath<'_>) -> Error {
+pub(super) fn mismatch(path: ObjectPath<'_>) -> Error {
     Error::Corrupt(format!(
         "the catalog row of {path} does not match its needles: run `dulse s3 check`"
     ))

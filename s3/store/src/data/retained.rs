@@ -107,7 +107,11 @@ impl RetainedBody {
         shared.kept.as_ref()?;
         let attempt =
             Attempt { shared: self.0.clone(), number: shared.current, remaining: shared.size };
-        Some(NeedleBody { data: Body::new(attempt), custody: Some(shared.custody.clone()) })
+        Some(NeedleBody {
+            data: Body::new(attempt),
+            custody: Some(shared.custody.clone()),
+            copied: None,
+        })
     }
 
     /// Whether the current attempt may be abandoned for another volume: it is not waiting for the

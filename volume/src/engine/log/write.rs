@@ -132,15 +132,13 @@ pub enum WriteError {
     )]
     NotStored(VolumeId),
     /// The write queue is full.
-    #[error(
-        "the write queue of volume {0} is full: try again, or request a new fid from the master"
-    )]
+    #[error("the write queue of volume {0} is full: try again")]
     Overloaded(VolumeId),
     /// The write may or may not have taken effect: the disk failed, or another replica did not
     /// acknowledge.
     #[error(
         "the outcome of the write to volume {0} is unknown: not every replica confirmed that it \
-         was stored; repeat the request, or upload to a new fid"
+         was stored; repeat the request"
     )]
     Unknown(VolumeId),
 }

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
     data::{
         completion::{self, Completion, ExpectedObject, ListedPart},
+        copy::SourceNeedles,
         encryption::{completion::unlock, read::read_plaintext},
         ingest::Payload,
         write::put_part,
@@ -157,8 +158,9 @@ pub(in crate::api) async fn copy_part(cx: &Context) -> S3Result<Response> {
     }
     let sse = encryption::continue_upload(cx, cx.upload_id()).await?;
     let storage = &cx.gateway.storage;
+    let source_needles = SourceNeedles::find(storage, named.path(), &source, &range).await?;
     let body = read_plaintext(storage, named.path(), &source, key.as_ref(), range).await?;
-    let payload = Payload { sse, ..Payload::new(body, size) };
+    let payload = Payload { sse, source_needles, ..Payload::new(body, size) };
     cx.additions.accept(None)?;
     let part = put_part(storage, cx.path(), cx.upload_id(), part_number(number)?, payload).await?;
     Ok(respond("CopyPartResult", |xml| {

@@ -4,6 +4,7 @@ use axum::response::Response;
 use dulse_s3_store::{
     data::{
         amendment::{self, SelfCopy},
+        copy::SourceNeedles,
         encryption::read::read_plaintext,
         ingest::{Payload, VersionHook},
         write,
@@ -152,6 +153,8 @@ async fn copy_payload(
 ) -> S3Result<Payload> {
     let body = read_plaintext(&cx.gateway.storage, from, source, key, 0..source.size).await?;
     let mut payload = Payload::new(body, source.size);
+    let whole = 0..source.size;
+    payload.source_needles = SourceNeedles::find(&cx.gateway.storage, from, source, &whole).await?;
     payload.sse = inherited_sse(cx, source)?;
     payload.algorithms = match cx.declared_header("x-amz-checksum-algorithm") {
         Some(algorithm) => vec![parse_algorithm(algorithm)?],

@@ -52,15 +52,23 @@ pub(in crate::api) async fn respond(cx: &Context) -> S3Result<Response> {
 /// request's key.
 pub(in crate::api) async fn send(
     cx: &Context,
-    Found { bucket, mut version }: Found,
+    found: Found,
     part: Option<i32>,
 ) -> S3Result<Response> {
+    prepare(cx, found, part).await?.with_plaintext(cx).await
+}
+
+/// Does all of [`send`] that needs none of the object's bytes.
+pub(in crate::api) async fn prepare(
+    cx: &Context,
+    Found { bucket, mut version }: Found,
+    part: Option<i32>,
+) -> S3Result<Prepared> {
     let key = match encryption::unlock(cx, &mut version.value) {
         Ok(key) => key,
         Err(error) => return Err(Box::pin(locked(cx, &version.value, part, error)).await),
     };
     let object = &version.value;
-    let key = key.as_ref();
     let mut headers = object_headers::describe(object)?;
     if let Some(envelope) = &object.encryption {
         for (name, value) in ResponseHeaders::new(&cx.head).of(envelope) {
@@ -82,7 +90,8 @@ pub(in crate::api) async fn send(
     if let Some(status) = replication::status_header(&bucket, &cx.head.key, object) {
         insert(&mut headers, "x-amz-replication-status", status)?;
     }
-    let Selection { range, has_content_range, checksums } = select(cx, object, key, part).await?;
+    let Selection { range, has_content_range, checksums } =
+        select(cx, object, key.as_ref(), part).await?;
     headers.insert(header::CONTENT_LENGTH, (range.end - range.start).into());
     if has_content_range {
         insert(&mut headers, header::CONTENT_RANGE, content_range(&range, object.size))?;
@@ -91,15 +100,36 @@ pub(in crate::api) async fn send(
         let selected = checksums.as_ref().unwrap_or(&object.checksums);
         object_headers::add_checksums(&mut headers, object, selected)?;
     }
-    let mut response = Response::new(match cx.head.method {
-        Method::HEAD => Body::empty(),
-        _ => read_plaintext(&cx.gateway.storage, cx.path(), object, key, range).await?,
-    });
-    *response.headers_mut() = headers;
-    if has_content_range {
-        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    let status = if has_content_range { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    Ok(Prepared { status, headers, object: version.value, key, range })
+}
+
+/// A response that lacks only its body.
+pub(in crate::api) struct Prepared {
+    status: StatusCode,
+    pub(in crate::api) headers: HeaderMap,
+    pub(in crate::api) object: Object,
+    key: Option<DataKey>,
+    range: Range<u64>,
+}
+
+impl Prepared {
+    pub(in crate::api) async fn with_plaintext(self, cx: &Context) -> S3Result<Response> {
+        let Self { object, key, range, .. } = &self;
+        let storage = &cx.gateway.storage;
+        let body = match cx.head.method {
+            Method::HEAD => Body::empty(),
+            _ => read_plaintext(storage, cx.path(), object, key.as_ref(), range.clone()).await?,
+        };
+        Ok(self.with_body(body))
     }
-    Ok(response)
+
+    pub(in crate::api) fn with_body(self, body: Body) -> Response {
+        let mut response = Response::new(body);
+        *response.status_mut() = self.status;
+        *response.headers_mut() = self.headers;
+        response
+    }
 }
 
 /// The error for an object whose encryption key is missing or wrong. An error about a nonexistent

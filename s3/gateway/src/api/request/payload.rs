@@ -121,6 +121,7 @@ impl Content {
             trailer: Some(Box::new(move || Ok(trailing.lock().clone()))),
             on_version: None,
             authorized_rows: None,
+            source_needles: None,
             sse: None,
         })
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod configuration;
 mod error_page;
+mod gzip;
 pub(super) mod hosts;
 mod pages;
 mod port;

@@ -17,6 +17,7 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use super::{
     configuration::{Website, WebsiteCache},
     error_page::ERROR_CODE,
+    gzip,
     redirects::{self, Visit},
 };
 use crate::api::{
@@ -24,7 +25,6 @@ use crate::api::{
     context::Context,
     error_codes::ErrorCode,
     errors::{S3Error, S3Result, s3_error},
-    object::read,
     request::slashes::trim_head,
     response::object_headers::DEFAULT_CONTENT_TYPE,
 };
@@ -111,12 +111,12 @@ async fn has_page(cx: &mut Context, key: String) -> S3Result<bool> {
     }
 }
 
-async fn send(cx: &Context, mut found: Found) -> S3Result<Response> {
+async fn send(cx: &mut Context, mut found: Found) -> S3Result<Response> {
     if let Some(redirect) = redirects::of_object(&found.version.value) {
         return redirect;
     }
     guess_type(&cx.head.key, &mut found.version.value.metadata);
-    read::send(cx, found, None).await
+    gzip::send(cx, found).await
 }
 
 /// Gives an object that was uploaded without a type that of its extension. Browsers would download
