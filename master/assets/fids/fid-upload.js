@@ -2,7 +2,7 @@
 
 import { $, say, whileChanging } from './dom.js';
 import { MAX_REMEMBERED } from './fid-memory.js';
-import { failureRow, progressRow } from './transfers.js';
+import { Failures, failureRow, progressRow } from './transfers.js';
 
 /// A browser opens six connections to a server, and the page needs some too.
 const CONCURRENCY = 3;
@@ -37,9 +37,10 @@ function submit(file, signal, onProgress) {
   });
 }
 
-const failure = (name, message, retry) => failureRow(name, `Not uploaded: ${withSpacedSizes(message)}.`, retry);
+const notUploaded = message => `Not uploaded: ${withSpacedSizes(message)}.`;
+const failure = (name, message) => failureRow(name, notUploaded(message));
 
-function enqueue(file, onStored) {
+function enqueue(file, onStored, failures) {
   const cancel = new AbortController();
   const { row, showProgress } = progressRow(file.name, 'Waiting', () => { cancel.abort(); row.remove(); });
   const onProgress = sent => {
@@ -54,7 +55,8 @@ function enqueue(file, onStored) {
       row.remove();
       onStored({ fid, fileUrl, name: file.name, size: file.size, at: Date.now() });
     } catch (error) {
-      row.replaceWith(failure(file.name, error.message, () => enqueue(file, onStored)));
+      row.remove();
+      if (!cancel.signal.aborted) failures.add(file.name, notUploaded(error.message), file);
     }
   });
   if (running < CONCURRENCY) whileChanging(work);
@@ -74,9 +76,10 @@ function uploadAll(files, onStored) {
   }
   const maxBytes = Number($('upload').dataset.maxBytes);
   const tooLarge = `it is larger than ${bytes(maxBytes)}. Use dulse put, which splits large files, or S3`;
+  const failures = new Failures($('transfers'), files.length, failed => uploadAll(failed, onStored));
   for (const file of files) {
     if (file.size > maxBytes) $('transfers').append(failure(file.name, tooLarge));
-    else enqueue(file, onStored);
+    else enqueue(file, onStored, failures);
   }
 }
 

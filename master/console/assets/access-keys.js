@@ -1,6 +1,6 @@
 // A user's access keys. A secret key is in the page only while its dialog is open.
 
-import { $, addRow, badge, button, dateOf, deleteButton, element, loadCard, onSubmit } from './dom.js';
+import { $, addRow, badge, button, dateOf, deleteButton, element, loadCard, onClick, onSubmit, say } from './dom.js';
 import { createKey, iam, listKeys } from './iam.js';
 import { endpoint } from './signing.js';
 
@@ -45,6 +45,13 @@ function showSecret({ id, secret }) {
   $('new-key').showModal();
 }
 
+onClick($('new-key').querySelector('[name=copy]'), () => {
+  getSelection().selectAllChildren($('new-key').querySelectorAll('code')[2]);
+  // Unlike `navigator.clipboard`, this works without HTTPS.
+  return document.execCommand('copy') ? 'Copied to the clipboard.' : 'Copy the selected text.';
+});
+
 $('new-key').addEventListener('close', () => {
+  say($('new-key').querySelector('.status'), '');
   $('new-key').querySelectorAll('code').forEach(code => code.replaceChildren());
 });

@@ -3,9 +3,10 @@
 import { removePublicGrants, showAcl } from './acl.js';
 import { addRow, badge, button, count, element, loadCard, onClick, onSubmit } from './dom.js';
 import {
-  formatPolicy, parsePolicy, publicPrefixOf, statementsOf, withPublicPrefix, withoutPublicPrefix,
+  formatPolicy, parsePolicy, publicPrefixOf, statementsOf, tidyPrefix, withPublicPrefix, withoutPublicPrefix,
 } from './policies.js';
 import { call, send, unless } from './s3.js';
+import { link } from './signing.js';
 import { node, serialize, textOf } from './xml.js';
 
 /// `onChanged` follows each change that may open or close the bucket's objects.
@@ -39,6 +40,20 @@ export async function readPublicAccess(bucket) {
   const xml = await unless('AccessDenied', unless('NoSuchBucketPolicy', call('GET', bucket, { policyStatus: '' })));
   const isSet = name => textOf(xml, name).toLowerCase() === 'true';
   return xml && { isPublic: isSet('IsPublic'), isWritable: isSet('AllowsPublicWrites') };
+}
+
+const readBlock = bucket => unless('NoSuchPublicAccessBlockConfiguration', call('GET', bucket, { publicAccessBlock: '' }));
+
+async function ignoresPublicPolicy(bucket) {
+  return textOf(await unless('AccessDenied', readBlock(bucket)), 'RestrictPublicBuckets').toLowerCase() === 'true';
+}
+
+/// The URL at which anyone can download an object under a public prefix. Null for any other object.
+export async function publicUrlOf({ bucket, key }) {
+  const statements = statementsOf(await unless('AccessDenied', readPolicy(bucket)));
+  const prefixes = statements.map(statement => publicPrefixOf(statement, bucket)).filter(prefix => prefix !== null);
+  if (!prefixes.some(prefix => key.startsWith(prefix)) || await ignoresPublicPolicy(bucket)) return null;
+  return link('GET', `${bucket}/${key}`).split('?')[0];
 }
 
 export function accessBadge({ isPublic, isWritable }) {
@@ -101,7 +116,10 @@ class AccessCard {
   }
 
   async #allowDownload(form) {
-    const prefix = form.elements.prefix.value;
+    const prefix = tidyPrefix(form.elements.prefix.value, this.bucket);
+    if (await ignoresPublicPolicy(this.bucket)) {
+      throw new Error('Block Public Access would ignore this. First clear “Ignore public access in the bucket policy”.');
+    }
     const objects = prefix ? `the objects that begin with ${prefix}` : 'all objects';
     if (!confirm(`Let anyone download ${objects} from ${this.bucket}, without a key?`)) return '';
     await this.#change(policy => withPublicPrefix(policy, this.bucket, prefix));
@@ -135,7 +153,7 @@ function showPublicAccessBlock(card, bucket, onSaved) {
     return 'Block Public Access saved.';
   });
   loadCard(card, async () => {
-    const xml = await unless('NoSuchPublicAccessBlockConfiguration', call('GET', bucket, query));
+    const xml = await readBlock(bucket);
     for (const box of boxes) box.defaultChecked = textOf(xml, box.name).toLowerCase() === 'true';
   });
 }

@@ -1,9 +1,10 @@
 // The list of buckets, with the access, usage and quota of each.
 
 import { accessBadge, readPublicAccess } from './access.js';
-import { addRow, dateOf, deleteButton, element, faint, load, onSubmit, openView } from './dom.js';
+import { deleteVersions } from './deletion.js';
+import { addRow, button, dateOf, deleteButton, element, faint, load, onSubmit, openView } from './dom.js';
 import { bucketHref, refresh } from './routes.js';
-import { MESSAGES, call, isDenied, unless } from './s3.js';
+import { MESSAGES, call, isDenied, listBuckets } from './s3.js';
 import { quotaSummary, readUsage, usageSummary } from './usage.js';
 import { textOf } from './xml.js';
 
@@ -24,16 +25,16 @@ export function showBuckets() {
     const [bucket, ...prefix] = open.elements.path.value.replace(/^\s*(s3:)?\/*/, '').split('/');
     location.hash = bucketHref(bucket.trim(), prefix.join('/'));
   });
-  load(view.querySelector('.listing'), () => listBuckets(view));
+  load(view.querySelector('.listing'), () => fillBuckets(view));
 }
 
-async function listBuckets(view) {
-  const xml = await unless('AccessDenied', call('GET', ''));
-  if (!xml) {
+async function fillBuckets(view) {
+  const entries = await listBuckets();
+  if (!entries) {
     view.querySelector('.scroll').hidden = true;
     return 'This key may not list buckets. Open a bucket or prefix by its name.';
   }
-  const queue = [...xml.querySelectorAll('Bucket')].map(entry => addBucket(view, entry));
+  const queue = entries.map(entry => addBucket(view, entry));
   if (!queue.length) return 'No buckets yet.';
   const work = async () => {
     while (queue.length && view.isConnected) {
@@ -45,6 +46,17 @@ async function listBuckets(view) {
   await Promise.all(Array.from({ length: CONCURRENT_READS }, work));
 }
 
+function emptyButton(view, bucket) {
+  const empty = button('Empty', async progress => {
+    const typed = prompt(`To delete all objects and versions in ${bucket} permanently, type its name.`);
+    if (typed === null) return;
+    if (typed.trim() !== bucket) throw new Error('Nothing was deleted, because the name differs.');
+    await deleteVersions(bucket, [{ key: '', isFolder: true }], progress);
+    refresh(view);
+  });
+  return Object.assign(empty, { className: 'danger' });
+}
+
 function addBucket(view, entry) {
   const bucket = textOf(entry, 'Name');
   const name = element('a', { href: bucketHref(bucket) }, bucket);
@@ -54,7 +66,7 @@ function addBucket(view, entry) {
     row.remove();
   });
   const created = dateOf(textOf(entry, 'CreationDate'));
-  const row = addRow(view.querySelector('tbody'), [name, '…', '…', '', created], [settings, remove]);
+  const row = addRow(view.querySelector('tbody'), [name, '…', '…', '', created], [settings, emptyButton(view, bucket), remove]);
   return { bucket, accessCell: row.cells[1], sizeCell: row.cells[2], quotaCell: row.cells[3] };
 }
 

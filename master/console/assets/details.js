@@ -1,5 +1,6 @@
 // The details of an object or a version. What the key may not read is shown as unknown, never as absent.
 
+import { publicUrlOf } from './access.js';
 import { count, dateOf, element, faint, load, statusLine } from './dom.js';
 import { call, pathOf, tagsOf } from './s3.js';
 import { textOf } from './xml.js';
@@ -108,15 +109,16 @@ function listOf(rows) {
 }
 
 async function readSections(object, head) {
-  const [properties, metadata, tags, retention, legalHold] = await Promise.all([
+  const [properties, metadata, tags, retention, legalHold, publicUrl] = await Promise.all([
     head.then(propertiesOf, error => listedProperties(object, error)),
     head.then(headers => listOf(metadataOf(headers)), unknown),
     tagsOf(object).then(listOf, unknown),
     readLock(object, 'retention', describeRetention),
     readLock(object, 'legal-hold', describeLegalHold),
+    object.versionId ? null : publicUrlOf(object).then(url => url && code(url), unknown),
   ]);
   return [
-    ['Properties', listOf(properties)],
+    ['Properties', listOf([...properties, ...publicUrl ? [['Public URL', publicUrl]] : []])],
     ['User metadata', metadata],
     ['Tags', tags],
     ['Object lock', listOf([['Retention', retention], ['Legal hold', legalHold]])],

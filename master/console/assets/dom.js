@@ -149,7 +149,7 @@ export function addRow(body, contents, buttons = []) {
 }
 
 /// Loads a listing page by page. `addPage` gets the parameters of a page and returns those of the next, or null.
-export function loadPages(view, addPage) {
+export function loadPages(view, { prefix, folder }, addPage) {
   const more = view.querySelector('.more');
   let next = {};
   const loadPage = () => load(view.querySelector('.listing'), async () => {
@@ -162,7 +162,8 @@ export function loadPages(view, addPage) {
       if (hadFocus) refocus(more);
     }
     more.hidden = !next;
-    return view.querySelector('tbody tr') ? '' : 'Nothing here yet.';
+    if (view.querySelector('tbody tr')) return '';
+    return prefix === folder ? 'Nothing here yet.' : `No name begins with ${prefix.slice(folder.length)}.`;
   });
   more.addEventListener('click', loadPage);
   return loadPage();

@@ -16,13 +16,14 @@ function urlOf(object, query, seconds) {
   return link('GET', pathOf(object), { versionId: object.versionId, ...query }, seconds);
 }
 
-/// A link that opens the object in a new tab.
-export function objectLink(object, name) {
-  const query = {
-    'response-content-type': typeByName(object.key) === 'text/plain' ? 'text/plain; charset=utf-8' : null,
-  };
-  return element('a', { href: urlOf(object, query, DAY_SECS), ...NEW_TAB }, name);
+/// A URL at which a browser shows the object. It would take text without a charset for Windows-1252.
+export function viewUrl(object, seconds) {
+  const type = typeByName(object.key) === 'text/plain' ? 'text/plain; charset=utf-8' : null;
+  return urlOf(object, { 'response-content-type': type }, seconds);
 }
+
+/// A link that opens the object in a new tab.
+export const objectLink = (object, name) => element('a', { href: viewUrl(object, DAY_SECS), ...NEW_TAB }, name);
 
 /// For an image or media element. A tab that opens this URL downloads the object, so an SVG's script does not run.
 export function mediaUrl(object, type) {
@@ -31,5 +32,7 @@ export function mediaUrl(object, type) {
 
 export function download(object) {
   checkPath(pathOf(object));
-  element('a', { href: urlOf(object, { 'response-content-disposition': attachment(object) }), ...NEW_TAB }).click();
+  // The browser would decompress an object that is stored with a Content-Encoding.
+  const query = { 'response-content-disposition': attachment(object), 'response-content-encoding': 'identity' };
+  element('a', { href: urlOf(object, query), ...NEW_TAB }).click();
 }

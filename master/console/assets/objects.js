@@ -25,7 +25,7 @@ export function showObjects(route) {
     await deleteObjects(route.bucket, items, progress);
     refresh(view);
   });
-  loadPages(view, async next => {
+  loadPages(view, route, async next => {
     const page = await readPage(route, next);
     for (const key of page.folders) {
       const save = downloadButton(`Download ZIP of ${key}`, () => downloadArchive(route, [{ key, isFolder: true }]));

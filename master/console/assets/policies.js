@@ -5,7 +5,10 @@ const ARN = 'arn:aws:s3:::';
 export const ACCOUNT_ARN = 'arn:aws:iam::000000000000';
 
 const LIST_ACTIONS = ['s3:ListBucket', 's3:ListBucketVersions'];
-const READ_ACTIONS = ['s3:GetObject', 's3:GetObjectVersion', 's3:GetObjectTagging', 's3:GetObjectVersionTagging'];
+const READ_ACTIONS = [
+  's3:GetObject', 's3:GetObjectVersion', 's3:GetObjectTagging', 's3:GetObjectVersionTagging', 's3:GetObjectRetention',
+  's3:GetObjectLegalHold',
+];
 const WRITE_ACTIONS = [
   's3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts',
 ];
@@ -46,6 +49,15 @@ function duplicateMember(text) {
 
 /// A pattern for all keys with a prefix, in which wildcards and variables are literal.
 const patternOf = prefix => prefix.replace(/[*?$]/g, character => '${' + character + '}') + '*';
+
+/// A prefix as people type it, such as `/photos/*` or `s3://bucket/photos/`, as the start of keys.
+export function tidyPrefix(text, bucket) {
+  const prefix = text.trimStart().replace(`s3://${bucket}/`, '').replace(/^\/+/, '');
+  return prefix.replace(/\*+$/, '');
+}
+
+/// A bucket as people type it, such as `s3://Photos/`.
+export const tidyBucket = text => text.trim().replace(/^s3:\/\/|\/$/gi, '').toLowerCase();
 
 /// The inverse of `patternOf`, or null for any other pattern.
 function prefixOf(pattern) {

@@ -7,8 +7,10 @@ import {
   deleteManagedPolicy, deletePolicy, listHolders, listManagedPolicies, listPolicies, readManagedPolicy, readPolicy,
   writeManagedPolicy, writePolicy,
 } from './iam.js';
-import { formatPolicy, parsePolicy, userPolicy } from './policies.js';
+import { formatPolicy, parsePolicy, tidyBucket, tidyPrefix, userPolicy } from './policies.js';
 import { identityHref } from './routes.js';
+import { listBuckets } from './s3.js';
+import { textOf } from './xml.js';
 
 export const CHANGED = 'The policy has changed since it was loaded. Copy your edits and open it again.';
 const DELETED = 'The policy was deleted since it was loaded. To restore it, copy your edits and add it again.';
@@ -63,6 +65,19 @@ export function showManagedPolicies({ name }) {
   const holders = element('p', { className: 'breakable' });
   card.before(holders);
   load(view.querySelector('.notice'), () => describeHolders(holders, name));
+}
+
+/// Fills the list from which a preset's bucket is picked. Returns the names, or null if the key may not list them.
+async function offerBuckets() {
+  const names = (await listBuckets())?.map(entry => textOf(entry, 'Name'));
+  $('bucket-names').replaceChildren(...(names ?? []).map(name => new Option(name)));
+  return names ?? null;
+}
+
+async function checkBucket(name) {
+  const names = await offerBuckets();
+  if (names ? names.includes(name) : /^[a-z0-9.-]+$/.test(name)) return;
+  throw new Error(`There is no bucket ${name}. Pick one from the list, or create it first.`);
 }
 
 class PoliciesCard {
@@ -122,6 +137,8 @@ class PoliciesCard {
     this.fields.preset.closest('label').hidden = Boolean(policy);
     this.#applyPreset();
     this.form.hidden = false;
+    // Saving reports the error.
+    if (!policy) offerBuckets().catch(() => {});
     (policy ? this.fields.json : this.fields.policy).focus();
   }
 
@@ -133,12 +150,14 @@ class PoliciesCard {
       field.closest('label').hidden = !hasBucket;
     }
     if (preset.value === 'custom') return;
-    json.value = formatPolicy(userPolicy(preset.value, bucket.value.trim(), prefix.value));
+    const name = tidyBucket(bucket.value);
+    json.value = formatPolicy(userPolicy(preset.value, name, tidyPrefix(prefix.value, name)));
   }
 
   async #save() {
     const name = this.fields.policy.value.trim();
     const policy = parsePolicy(this.fields.json.value);
+    if (!this.fields.bucket.disabled) await checkBucket(tidyBucket(this.fields.bucket.value));
     const exists = (await this.store.list()).some(other => other.name === name);
     if (this.#opened && !exists) throw new Error(DELETED);
     if (this.#opened && formatPolicy(await this.store.read(name)) !== this.#opened.text) throw new Error(CHANGED);

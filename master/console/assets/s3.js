@@ -115,6 +115,12 @@ export async function tagsOf(object) {
   return [...xml.querySelectorAll('Tag')].map(tag => [textOf(tag, 'Key'), textOf(tag, 'Value')]);
 }
 
+/// The `Bucket` elements of ListBuckets, or null if the key may not list buckets.
+export async function listBuckets() {
+  const xml = await unless('AccessDenied', call('GET', ''));
+  return xml && [...xml.querySelectorAll('Bucket')];
+}
+
 // Listings are URL-encoded, because a key may contain characters that XML cannot.
 const nameOf = (entry, selector) => decodeURIComponent(textOf(entry, selector));
 const foldersOf = xml => [...xml.querySelectorAll('CommonPrefixes')].map(entry => nameOf(entry, 'Prefix'));

@@ -1,9 +1,10 @@
 // Presigned URLs with a chosen lifetime. One that SigV4 or the credentials would cut short is refused.
 
 import { count, dateOf, element, onSubmit, openDialog, say, statusLine } from './dom.js';
+import { viewUrl } from './downloads.js';
 import { listKeys } from './iam.js';
-import { checkPath, pathOf } from './s3.js';
-import { accessKey, link, session } from './signing.js';
+import { checkPath, headObject, pathOf } from './s3.js';
+import { accessKey, session } from './signing.js';
 
 /// In seconds, from the largest to the smallest.
 const UNITS = { day: 86_400, hour: 3600, minute: 60 };
@@ -61,6 +62,11 @@ async function copy(field) {
   }
 }
 
+/// A URL is signed in this tab, so only a request shows whether it works.
+async function checkReadable(object) {
+  await headObject(object).catch(error => { throw new Error(`Cannot share ${object.key}. ${error.message}`); });
+}
+
 /// Asks for a lifetime, and then shows and copies the URLs, one per line.
 export async function share(objects) {
   if (objects.some(object => object.isFolder)) throw new Error('A folder cannot be shared. Select only objects.');
@@ -80,11 +86,12 @@ export async function share(objects) {
     result.replaceChildren();
     say(status, '');
   });
-  onSubmit(form, () => {
+  onSubmit(form, async () => {
     result.replaceChildren();
     const seconds = chosenSeconds(form.elements, expiry);
+    await Promise.all(objects.map(checkReadable));
     const end = describeEnd(seconds);
-    const value = objects.map(object => link('GET', pathOf(object), {}, seconds)).join('\n');
+    const value = objects.map(object => viewUrl(object, seconds)).join('\n');
     const urls = element('textarea', { value, rows: 5, readOnly: true, ariaLabel: 'Presigned URLs' });
     result.append(urls, end);
     return copy(urls);

@@ -22,9 +22,33 @@ export function progressRow(name, initialState, cancel) {
 }
 
 /// It stays until it is dismissed. `retry` is absent if another attempt would fail too.
-export function failureRow(name, text, retry) {
+export function failureRow(name, text, retry, label = 'Retry') {
   const buttons = [button('Dismiss', () => row.remove())];
-  if (retry) buttons.unshift(button('Retry', () => { row.remove(); retry(); }));
+  if (retry) buttons.unshift(button(label, () => { row.remove(); retry(); }));
   const row = rowOf(name, element('span', { className: 'file-detail bad', role: 'alert' }, text), ...buttons);
   return row;
+}
+
+/// The failures among `total` transfers that began together. Those with the same message share a row in `list`.
+export class Failures {
+  #byText = new Map();
+
+  /// `retry` gets the items of one row.
+  constructor(list, total, retry) {
+    Object.assign(this, { list, total, retry });
+  }
+
+  add(name, text, item) {
+    const earlier = this.#byText.get(text);
+    const isShown = earlier?.row.isConnected;
+    const items = isShown ? earlier.items : [];
+    items.push(item);
+    const retry = () => this.retry(items);
+    const row = isShown
+      ? failureRow(`${items.length} of ${this.total} files`, text, retry, 'Retry all')
+      : failureRow(name, text, retry);
+    if (isShown) earlier.row.replaceWith(row);
+    else this.list.append(row);
+    this.#byText.set(text, { row, items });
+  }
 }

@@ -4,16 +4,30 @@ import { $, count, report, whileChanging } from './dom.js';
 import { currentRoute, refresh } from './routes.js';
 import { checkPath, failure } from './s3.js';
 import { endpoint, link } from './signing.js';
-import { failureRow, progressRow } from './transfers.js';
+import { Failures, failureRow, progressRow } from './transfers.js';
 
 /// The limit of PutObject.
 const MAX_BYTES = 5 * 2 ** 30;
 
+/// The start of a text file from which its encoding is told.
+const SAMPLE_BYTES = 64 * 1024;
+
+/// The file's type, with a charset if it is text in UTF-8 that is not all ASCII.
+async function typeOf(file) {
+  if (!file.type.startsWith('text/')) return file.type;
+  const text = await file.slice(0, SAMPLE_BYTES).text();
+  // The last character may be cut.
+  const isUtf8 = /[^\0-\x7f]/.test(text) && !text.slice(0, -1).includes('\ufffd');
+  return isUtf8 ? `${file.type}; charset=utf-8` : file.type;
+}
+
 /// `fetch` does not report the progress of an upload.
-function put(path, file, signal, onProgress) {
+function put(path, file, type, signal, onProgress) {
   return new Promise((resolve, reject) => {
+    signal.throwIfAborted();
     const request = new XMLHttpRequest();
     request.open('PUT', link('PUT', path));
+    if (type) request.setRequestHeader('Content-Type', type);
     request.upload.onprogress = ({ loaded }) => onProgress(loaded, file.size);
     signal.onabort = () => request.abort();
     // A file that was sent whole is stored all the same, so its response is awaited.
@@ -46,12 +60,12 @@ async function* filesIn(entries, folder = '') {
   }
 }
 
-function showFailure(name, message, retry) {
-  $('uploads').append(failureRow(name, `Upload failed. ${message}`, retry));
+function showFailure(name, message) {
+  $('uploads').append(failureRow(name, `Upload failed. ${message}`));
 }
 
 /// Returns whether the file was stored. A retry goes to the same folder, whichever is shown by then.
-async function uploadOne(route, [name, file], signal, onProgress) {
+async function uploadOne(route, [name, file], signal, onProgress, failures) {
   if (file.size > MAX_BYTES) {
     showFailure(name, `It is larger than ${bytes(MAX_BYTES)}. Use an S3 client, which uploads it in parts.`);
     return false;
@@ -59,11 +73,10 @@ async function uploadOne(route, [name, file], signal, onProgress) {
   const path = `${route.bucket}/${route.folder}${name}`;
   try {
     checkPath(path);
-    await put(path, file, signal, onProgress);
+    await put(path, file, await typeOf(file), signal, onProgress);
     return true;
   } catch (error) {
-    const retry = () => whileChanging(() => uploadAll(route, [[name, file]]));
-    if (error !== signal.reason) showFailure(name, error.message, retry);
+    if (error !== signal.reason) failures.add(name, `Upload failed. ${error.message}`, [name, file]);
     return false;
   }
 }
@@ -72,13 +85,14 @@ async function uploadOne(route, [name, file], signal, onProgress) {
 async function uploadAll(route, files) {
   const controller = new AbortController();
   const { row, showProgress } = progressRow('', '', () => controller.abort());
+  const failures = new Failures($('uploads'), files.length, failed => whileChanging(() => uploadAll(route, failed)));
   $('uploads').prepend(row);
   let stored = 0;
   for (const [index, [name, file]] of files.entries()) {
     if (controller.signal.aborted) break;
     row.querySelector('.file-name').textContent = files.length > 1 ? `${name} (${index + 1} of ${files.length})` : name;
     showProgress(0, file.size);
-    if (await uploadOne(route, [name, file], controller.signal, showProgress)) stored++;
+    if (await uploadOne(route, [name, file], controller.signal, showProgress, failures)) stored++;
   }
   row.remove();
   if (controller.signal.aborted) {
@@ -101,7 +115,7 @@ async function uploadDropped(route, entries) {
 
 export function acceptUploads(form) {
   form.addEventListener('change', ({ target }) => {
-    const files = [...target.files].map(file => [file.name, file]);
+    const files = [...target.files].map(file => [file.webkitRelativePath || file.name, file]);
     form.reset();
     whileChanging(() => uploadAll(currentRoute(), files));
   });

@@ -27,7 +27,7 @@ export function showVersions(route) {
     refresh(view);
   });
   load(view.querySelector('.notice'), async () => NOTICES[await statusOf(route.bucket)]);
-  loadPages(view, async next => {
+  loadPages(view, route, async next => {
     const page = await listVersions(route.bucket, { delimiter: '/', prefix: route.prefix, ...next });
     for (const key of page.folders) addFolder(view.querySelector('tbody'), selection, route, key, []);
     for (const version of page.versions) addVersion(view, selection, route.folder, version);
