@@ -5,6 +5,7 @@
 //! Without the permission to mount, those tests are skipped.
 
 mod full_cluster;
+mod unequal;
 
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 

@@ -2,6 +2,7 @@
 //!
 //! A volume that the masters have not admitted is open but not served: see `foreign`.
 
+mod arriving;
 pub(crate) mod copy_states;
 mod deletion;
 pub(crate) mod disposal;
@@ -111,6 +112,7 @@ struct Inner {
     /// Lock it before `volumes`, and before any lock of a volume.
     report_table: Mutex<ReportTable>,
     worn_disks: WornDisks,
+    arriving: arriving::ArrivingBytes,
 }
 
 /// Why a volume cannot be created, or its configuration cannot be accepted.
@@ -180,6 +182,7 @@ impl Store {
             joining: Mutex::default(),
             report_table: Mutex::default(),
             worn_disks: WornDisks::default(),
+            arriving: arriving::ArrivingBytes::default(),
         }));
         let found = scan::find_volumes(&store.0.dirs, &store.0.unserved)?;
         let threads = std::thread::available_parallelism().map_or(1, usize::from);

@@ -50,6 +50,11 @@ pub struct ServerFacts {
     /// The volumes that the server is vacuuming.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub vacuumed: Vec<VolumeId>,
+    /// The number of corrupt needles that this run has repaired from other replicas.
+    pub repaired_needles: u64,
+    /// The volumes that the uploads in progress will fill.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub filling: Vec<VolumeId>,
     /// The copies that the server receives, or that have recently failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<Vec<CopyState>>,

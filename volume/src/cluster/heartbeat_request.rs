@@ -39,6 +39,8 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         corrupt: corrupt_replicas(store),
         unreadable: context.replicator.failed_reads.unreadable_volumes(),
         vacuumed: vacuums.map(|job| job.volume).collect(),
+        filling: store.filling_volumes(),
+        repaired_needles: store.shared().metrics.repaired_needles.get(),
         copies: Some(copy_states(store)),
         verifications: Some(context.maintenance.verifications()),
         trashed: context.trashed_volumes(),

@@ -18,14 +18,20 @@ const MAX_MARGIN_BYTES: u64 = 256 << 20;
 
 /// Whether a volume has reached its size limit, but still takes new needles. Their fids were assigned before it
 /// filled, because the masters assign none in a full volume.
-pub(crate) fn is_within_margin(volume: &Volume) -> bool {
-    let end = volume.published().end;
+pub(crate) fn is_within_margin(volume: &Volume, arriving_bytes: u64) -> bool {
+    let end = volume.published().end.saturating_add(arriving_bytes);
     let limit = volume.shared.volume_size_limit_bytes.load(Ordering::Relaxed);
     let is_large = volume.width == OffsetWidth::Five;
     volume.condition() == Condition::Full
         && volume.config().coding.is_none()
         && end < limit_with_margin(limit, volume.dir.min_free_bytes())
         && check_volume_size_limit(end, volume.shared.max_needle_bytes, is_large).is_ok()
+}
+
+/// Whether a volume will have reached its size limit once `arriving_bytes` are written.
+pub(crate) fn will_be_full(volume: &Volume, arriving_bytes: u64) -> bool {
+    let limit = volume.shared.volume_size_limit_bytes.load(Ordering::Relaxed);
+    limit > 0 && volume.published().end.saturating_add(arriving_bytes) >= limit
 }
 
 /// The size up to which a full volume takes assigned fids. A small volume may double, and may grow

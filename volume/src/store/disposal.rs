@@ -304,7 +304,14 @@ mod tests {
                 completed: 1,
             };
             let findings = corrupt_keys.iter().map(finding).collect();
-            let scrub = VolumeScrub { job, completed_at_secs: 1, findings, more_findings };
+            let scrub = VolumeScrub {
+                job,
+                repaired: 0,
+                is_repairing: false,
+                completed_at_secs: 1,
+                findings,
+                more_findings,
+            };
             foreign_disposal(&volume, digest, &scrub)
         };
         assert_eq!(disposal(digest, &[], 0), Disposal::Trash);

@@ -29,7 +29,7 @@ use tokio::{
 use super::{
     fair_share::FairShares,
     large_uploads::LargeUploads,
-    newcomers::{self, Newcomers},
+    newcomers::{self, Newcomers, OncePerRebuild},
     request::AssignRequest,
     stalls::{self, is_any_disk_stalled},
     substitutes::{Spared, Substitutes},
@@ -44,7 +44,8 @@ use crate::{
         new_volumes::waiting_for_disk,
     },
     volume_layout::{
-        ExpectedBytes, PickConstraints, ServerLocation, Turn, VolumeLayout, WritableVolume,
+        ExpectedBytes, LayoutKey, PickConstraints, ServerLocation, Turn, VolumeLayout,
+        WritableVolume,
     },
 };
 
@@ -76,6 +77,7 @@ pub struct Assigner {
     shares: parking_lot::Mutex<FairShares>,
     newcomers: Newcomers,
     substitutes: Substitutes,
+    spreads: OncePerRebuild<LayoutKey>,
     large_uploads: LargeUploads,
     /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
     recording: Mutex<()>,
@@ -92,6 +94,7 @@ impl Assigner {
             shares: parking_lot::Mutex::default(),
             newcomers: Newcomers::default(),
             substitutes: Substitutes::default(),
+            spreads: OncePerRebuild::default(),
             large_uploads: LargeUploads::default(),
             recording: Mutex::default(),
         }
@@ -263,7 +266,10 @@ impl Assigner {
             volume = self.large_uploads.choose(&layout.writable, (volume, place), &is_usable, now);
         }
         self.expect(request, layout, volume, now);
-        if rand::rng().random_ratio(1, SPREAD_EVERY) {
+        // Large uploads fill a volume in far fewer assignments than `SPREAD_EVERY`.
+        let may_have_filled =
+            layout.has_filled_volume && self.spreads.is_first(&layouts, &request.key);
+        if may_have_filled || rand::rng().random_ratio(1, SPREAD_EVERY) {
             self.spread(request, layout);
         }
         Some((volume.id, place.clone()))
@@ -292,8 +298,8 @@ impl Assigner {
         stalls::needed_disk(&self.cluster, key, location, &self.provisioner.failing_servers())
     }
 
-    /// Gives a busy layout a volume on a server that is the primary of none of its writable
-    /// volumes.
+    /// Gives a busy layout a volume on a server that is the primary of none of its volumes with
+    /// space.
     fn spread(&self, request: &AssignRequest, layout: &VolumeLayout) {
         let AssignRequest { key, location, .. } = request;
         let idle = self.cluster.read(|state, topology| {

@@ -1,5 +1,5 @@
-//! Keeps new files out of *second choices*: volumes that are being moved or vacuumed, or whose
-//! replicas are too close together.
+//! Keeps new files out of *second choices*: volumes that are being moved or vacuumed, that uploads
+//! in progress will fill, or whose replicas are too close together or waste space.
 //!
 //! An assignment prefers any other volume. If there is none it creates one, provided that the new
 //! volume would be no second choice itself. Otherwise it takes a second choice, and is never
@@ -61,7 +61,7 @@ impl Substitutes {
             return false;
         }
         let growth = GrowthRequest { key, location, failing: &provisioner.failing_servers() };
-        cluster.read(|state, topology| growth.can_separate(state, topology, &mut rand::rng()))
+        cluster.read(|state, topology| growth.can_improve(state, topology, &mut rand::rng()))
     }
 }
 

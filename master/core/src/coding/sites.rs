@@ -332,6 +332,7 @@ mod tests {
             repair_bytes: 100,
             repair_slots: 1,
             reclaim_bytes: 150,
+            prices: Vec::new(),
             disk: Default::default(),
         };
         let capacities: Vec<ServerCapacity> = (1..).zip(servers).map(capacity).collect();

@@ -35,7 +35,8 @@ impl DomainMap {
         for server in topology.alive() {
             let group = match scope {
                 DomainKind::Rack => (&*server.data_center, &*server.rack),
-                _ => ("", host_of(&server.url)),
+                DomainKind::Disk => ("", server.kernel()),
+                DomainKind::Server | DomainKind::Machine => ("", host_of(&server.url)),
             };
             groups.entry(group).or_default().push(server);
         }
@@ -87,11 +88,13 @@ impl DomainMap {
     }
 }
 
+/// Groups servers of one kernel by the file systems that they share.
 fn group_by_disk(servers: Vec<&VolumeServer>) -> Vec<Vec<&VolumeServer>> {
     let mut groups: Vec<Vec<&VolumeServer>> = Vec::new();
     for server in servers {
         let is_joined = |group: &mut Vec<&VolumeServer>| {
-            group.iter().any(|other| other.shares_disk_with(server))
+            let mut devices = group.iter().flat_map(|other| &other.file_systems);
+            devices.any(|device| server.file_systems.contains(device))
         };
         let joined = groups.extract_if(.., is_joined).flatten().chain([server]).collect();
         groups.push(joined);

@@ -96,6 +96,9 @@ fn data(assessment: &Assessment) -> StatusLine {
         if let Some(rack_loss) = assessment.rack_loss.as_ref().filter(|_| machines > 0) {
             statement.text += &format!(" {}", rack_loss.sentence());
         }
+        if disks == 0 && machines > 0 {
+            statement.text += " Losing the disk that machines share would lose data.";
+        }
         if of.masters == 1 {
             statement.text += " Losing the only master needs a recovery.";
         }

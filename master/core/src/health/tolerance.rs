@@ -8,6 +8,7 @@ use crate::{
     coding::{
         ClusterView, DomainKind, DomainMap, VolumeHoldings, has_unrecorded_data, may_hold_data,
     },
+    topology::users_by_file_system,
 };
 
 /// How many more servers, disks or machines can fail at once while every volume stays readable.
@@ -53,9 +54,10 @@ impl Tolerance {
         if has_unrecorded_data(state, topology) {
             least = least.map(|known| known.and(Some(0)));
         }
-        let staying =
-            || topology.alive().map(|server| server.id).filter(|id| !state.leaving.contains(id));
-        let [servers, disks, machines] = scopes.map(|domains| domains.count(staying()));
+        let staying = || topology.alive().filter(|server| !state.leaving.contains(&server.id));
+        let [servers, _, machines] =
+            scopes.map(|domains| domains.count(staying().map(|server| server.id)));
+        let disks = users_by_file_system(staying()).len();
         let voters = masters.iter().filter(|master| master.role != MasterRole::Learner).count();
         let of = Totals { servers, disks, machines, masters: voters };
         let [servers, disks, machines] = least;

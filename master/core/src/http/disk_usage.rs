@@ -1,6 +1,6 @@
 //! What the disks of the running volume servers hold: live data, garbage, trash and free space.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use dulse_shared::protocol::inventory::{DiskUsage, ServerUsage, Usage};
 use serde::Serialize;
@@ -112,13 +112,9 @@ fn free_bytes(servers: &[&VolumeServer]) -> u64 {
 /// Adds up `figure` over the servers' working data directories, each given by its index.
 /// Directories on one file system count once.
 fn sum_file_systems(servers: &[&VolumeServer], figure: fn(&VolumeServer, usize) -> u64) -> u64 {
-    let mut by_file_system = BTreeMap::new();
+    let mut by_file_system = HashMap::new();
     for server in servers {
-        for (index, _) in server.dirs.iter().enumerate().filter(|(_, dir)| dir.trouble.is_none()) {
-            let file_system = match server.file_systems.get(index) {
-                Some(device) => (host_of(&server.url), *device),
-                None => (&*server.url, index as u64),
-            };
+        for (index, _, file_system) in server.working_dirs() {
             by_file_system.insert(file_system, figure(server, index));
         }
     }

@@ -1,6 +1,8 @@
 //! Summarizes how much is stored and when the cluster will be full, for the cluster page and
 //! `dulse status`. Anything that was not observed is reported as unknown.
 
+use std::collections::BTreeSet;
+
 use dulse_shared::{
     net::pages::{Frame, in_words},
     protocol::status::Space,
@@ -13,7 +15,8 @@ use crate::{
         Assessment,
         forecast::{Forecast, MIN_OBSERVED_SECS, StoredTotals},
     },
-    volume_layout::UsableCapacity,
+    placement::UsableCapacity,
+    topology::{Topology, users_by_file_system},
 };
 
 const DAY_SECS: u64 = 86_400;
@@ -37,6 +40,8 @@ pub struct Overview {
     pub is_left_known: bool,
     /// `left_bytes` without the limit of `--max-volumes`.
     pub usable_bytes: u64,
+    /// A sentence that says how many servers share a file system, if any do.
+    pub sharing: Option<String>,
     pub full: OverviewTile,
     pub masters_up: usize,
     pub gateways_up: usize,
@@ -101,6 +106,7 @@ impl Overview {
             left_bytes,
             usable_bytes: usable.bytes,
             is_left_known,
+            sharing: cluster.read(|_, topology| sharing(topology)),
             full,
             masters_up: assessment.masters.len().saturating_sub(masters_gone),
             gateways_up,
@@ -118,12 +124,15 @@ impl Overview {
 
     pub(super) fn space(&self) -> Space {
         let left = self.is_left_known.then(|| Frame::default().bytes(&self.left_bytes));
-        let summary = format!(
+        let mut summary = format!(
             "Stored: {}. Left for new data: {}. Full: {}.",
             self.stored(),
             left.as_deref().unwrap_or("unknown"),
             self.full.headline
         );
+        if let Some(sharing) = &self.sharing {
+            summary = format!("{summary} {sharing}");
+        }
         Space { left_bytes: self.left_bytes, summary }
     }
 }
@@ -135,6 +144,15 @@ impl OverviewTile {
         detail: impl Into<String>,
     ) -> Self {
         Self { headline: headline.into(), css_class, detail: detail.into() }
+    }
+}
+
+fn sharing(topology: &Topology) -> Option<String> {
+    let users = users_by_file_system(topology.alive()).into_values().map(BTreeSet::from_iter);
+    let servers: BTreeSet<_> = users.filter(|servers| servers.len() > 1).flatten().collect();
+    match servers.len() {
+        0 => None,
+        count => Some(format!("{count} volume servers share disk space, which counts once.")),
     }
 }
 

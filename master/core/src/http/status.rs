@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::State;
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
-    id::VolumeId,
+    id::{ServerId, VolumeId},
     net::address::ServerAddress,
     wire::{Condition, DiskType, VolumeReport},
 };
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{params::Params, render::Reply, state::HttpState};
 use crate::{
-    topology::{Topology, VolumeServer, contradiction::Contradiction},
+    topology::{Topology, VolumeServer, contradiction::Contradiction, free_shares},
     volume_layout::{LayoutKey, Layouts, VolumeLayout},
 };
 
@@ -72,6 +72,7 @@ fn dir_status_of(
     contradictions: &[String],
 ) -> Value {
     let servers = topology.sorted_by_location(|server| server.is_alive);
+    let slots = whole_volumes(&servers, layouts.volume_size_limit_bytes);
     let in_centers = servers.chunk_by(|a, b| a.data_center == b.data_center);
     let centers = in_centers.map(|servers| {
         let in_racks = servers.chunk_by(|a, b| a.rack == b.rack);
@@ -79,7 +80,7 @@ fn dir_status_of(
             group(
                 &servers[0].rack,
                 "DataNodes",
-                servers.iter().map(|server| node(server)).collect(),
+                servers.iter().map(|server| node(server, slots[&server.id])).collect(),
             )
         });
         group(&servers[0].data_center, "Racks", racks.collect())
@@ -104,6 +105,7 @@ fn dir_status_of(
 
 /// Serves `/vol/status`: the volumes by data center, rack and server.
 pub(super) async fn volume_status(State(state): State<HttpState>, params: Params) -> Reply {
+    let limit_bytes = state.cluster.layouts().volume_size_limit_bytes;
     let payload = state.cluster.read(|_, topology| {
         let mut centers = json!({});
         let servers = topology.sorted_by_location(|server| server.is_alive);
@@ -111,8 +113,9 @@ pub(super) async fn volume_status(State(state): State<HttpState>, params: Params
             let volumes: Vec<Value> = server.volumes.values().map(volume_info).collect();
             centers[&server.data_center][&server.rack][&server.url] = volumes.into();
         }
-        let max: u64 = servers.iter().map(|server| server.max_volumes()).sum();
-        let free: u64 = servers.iter().map(|server| server.empty_slots(None)).sum();
+        let slots = whole_volumes(&servers, limit_bytes);
+        let max: u64 = slots.values().map(|slots| slots.max).sum();
+        let free: u64 = slots.values().map(|slots| slots.free).sum();
         let volumes = json!({ "Max": max, "Free": free, "DataCenters": centers });
         json!({ "Version": VERSION, "Volumes": volumes })
     });
@@ -147,14 +150,30 @@ fn sum(parts: &[Value], slots: &str) -> u64 {
     parts.iter().filter_map(|part| part[slots].as_u64()).sum()
 }
 
-fn node(server: &VolumeServer) -> Value {
+/// A server's volume slots, of which those that no whole volume would fit into are left out.
+#[derive(Clone, Copy)]
+struct Slots {
+    max: u64,
+    free: u64,
+}
+
+fn whole_volumes(servers: &[&VolumeServer], limit_bytes: u64) -> BTreeMap<ServerId, Slots> {
+    let slots = |(server, free_bytes): (&VolumeServer, u64)| {
+        let empty = server.empty_slots(None);
+        let free = empty.min(free_bytes / limit_bytes.max(1));
+        (server.id, Slots { max: server.max_volumes() - (empty - free), free })
+    };
+    free_shares(servers.iter().copied(), None).into_iter().map(slots).collect()
+}
+
+fn node(server: &VolumeServer, slots: Slots) -> Value {
     json!({
         "Url": server.url,
         "PublicUrl": server.public_url,
         "Volumes": server.volumes.len(),
         "EcShards": 0,
-        "Max": server.max_volumes(),
-        "Free": server.empty_slots(None),
+        "Max": slots.max,
+        "Free": slots.free,
         "VolumeIds": volume_ids(server),
     })
 }

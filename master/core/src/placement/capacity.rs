@@ -53,6 +53,8 @@ pub struct ServerCapacity {
     pub(crate) reclaim_bytes: u64,
     /// The status of the disk that would get a new replica.
     pub(crate) disk: DiskStatus,
+    /// The server's [prices](super::usable_space) for the placement of new volumes, if they were computed.
+    pub(crate) prices: Vec<u64>,
 }
 
 impl ServerCapacity {
@@ -187,6 +189,7 @@ pub(crate) fn all_capacities(
             repair_slots: server.repair_slots(disk).saturating_sub(reserved),
             reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
             disk: server.disk_for_new_replica(disk),
+            prices: Vec::new(),
         }
     };
     let capacities: Vec<ServerCapacity> = suited.map(capacity).collect();

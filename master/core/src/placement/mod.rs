@@ -14,6 +14,7 @@ mod pending;
 mod racks;
 mod rules;
 mod targets;
+mod usable_space;
 
 pub(crate) use capacity::{
     MIN_VOLUME_SPACE_BYTES, all_capacities, is_staying, machine_count, rack_sizes,
@@ -36,6 +37,7 @@ pub(crate) use racks::{RackSizes, Site};
 pub(crate) use rules::{Shortfall, is_exact, may_receive, sites_of};
 pub use rules::{allows, satisfies};
 pub use targets::{ReplicaTarget, TargetFinder};
+pub(crate) use usable_space::{Prices, UsableCapacity, waste};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -22,7 +22,7 @@ use dulse_shared::{
 };
 use rand::{Rng, RngExt};
 
-use super::{LocationFilter, PlacementError, ServerCapacity, capacities, error::Shortage};
+use super::{LocationFilter, PlacementError, ServerCapacity, capacities, error::Shortage, waste};
 use crate::topology::Topology;
 
 /// The servers of one volume, the primary first.
@@ -85,12 +85,14 @@ pub fn place_volumes(
     let mut sets: Vec<Vec<usize>> = Vec::new();
     while placed.len() < count.max(1) {
         let drawn = (0..DRAWS).filter_map(|_| place_one(placement, location, &capacities, rng));
-        // Minimize first the servers that every volume would depend on, then repeated sets.
+        // Minimize first the servers that every volume would depend on, then repeated sets, and
+        // then the space that would become unusable.
         let how_bad = |chosen: &Vec<usize>| {
             let has = |set: &&Vec<usize>, server: &usize| set.contains(server);
             let in_all = |server: &&usize| sets.iter().all(|set| has(&set, server));
             let is_same = |set: &&Vec<usize>| chosen.iter().all(|server| has(set, server));
-            (chosen.iter().filter(in_all).count(), sets.iter().filter(is_same).count())
+            let wasted = waste(chosen.iter().map(|index| &capacities[*index].prices[..]));
+            (chosen.iter().filter(in_all).count(), sets.iter().filter(is_same).count(), wasted)
         };
         let Some(chosen) = drawn.min_by_key(how_bad) else {
             break;

@@ -80,6 +80,7 @@ pub(crate) fn capacity(server: u128, place: (&str, &str), free_slots: u64) -> Se
         repair_bytes: free_slots << 30,
         repair_slots: free_slots,
         reclaim_bytes: free_slots << 30,
+        prices: Vec::new(),
         disk: Default::default(),
     }
 }

@@ -77,7 +77,7 @@ pub(crate) fn volumes_to_grow(
 }
 
 /// The server with the most free space among those that have a free slot and are the primary of
-/// none of the layout's writable volumes. One new volume gives it a share of the writes.
+/// none of the layout's volumes with space. One new volume gives it a share of the writes.
 pub(crate) fn idle_server<'a>(
     state: &ClusterState,
     topology: &'a Topology,

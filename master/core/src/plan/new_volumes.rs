@@ -5,15 +5,18 @@ use std::collections::HashSet;
 
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
+    id::Ttl,
     protocol::disk_progress::DiskStatus,
     wire::{Code, Member, Problem},
 };
 use rand::Rng;
 
+use super::growth::is_built_in;
 use crate::{
     placement::{
-        LocationFilter, MIN_VOLUME_SPACE_BYTES, NO_WRITABLE_VOLUMES, PlacementError,
+        LocationFilter, MIN_VOLUME_SPACE_BYTES, NO_WRITABLE_VOLUMES, PlacementError, Prices,
         ServerCapacity, Shortfall, Site, all_capacities, can_place, machine_count, place_volumes,
+        waste,
     },
     topology::Topology,
     volume_layout::{LayoutKey, Layouts},
@@ -99,7 +102,7 @@ impl GrowthRequest<'_> {
         rng: &mut impl Rng,
     ) -> Result<Command, GrowthError> {
         let Self { key, location, .. } = *self;
-        let all = all_capacities(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
+        let all = self.capacities(state, topology).map_err(GrowthError::NoServers)?;
         let worst_disk = self.needed_among(&all).unwrap_or(DiskStatus::Hung);
         let working = self.usable(&all, worst_disk);
         let servers = if location.is_none() {
@@ -124,21 +127,36 @@ impl GrowthRequest<'_> {
     }
 
     /// Whether a volume can be created on working disks, with replicas that are not too close
-    /// together.
-    pub(crate) fn can_separate(
+    /// together and waste no space.
+    pub(crate) fn can_improve(
         &self,
         state: &ClusterState,
         topology: &Topology,
         rng: &mut impl Rng,
     ) -> bool {
         let placement = self.key.placement;
-        let all = all_capacities(topology, state, &self.key.disk).unwrap_or_default();
+        let all = self.capacities(state, topology).unwrap_or_default();
         let working = self.usable(&all, DiskStatus::Working);
         place_volumes(placement, self.location, working, 1, rng).is_ok_and(|placed| {
+            let is_chosen = |it: &&ServerCapacity| placed[0].iter().any(|(id, _)| *id == it.server);
+            let chosen = all.iter().filter(is_chosen);
             let servers = placed.iter().flatten().filter_map(|(id, _)| topology.server(*id));
             let sites: Vec<Site<'_>> = servers.map(Site::of).collect();
             Shortfall::of(placement, &sites, machine_count(state, topology)).is_none()
+                && waste(chosen.map(|it| &it.prices[..])) == 0
         })
+    }
+
+    /// The capacities of all servers, with their prices.
+    fn capacities(
+        &self,
+        state: &ClusterState,
+        topology: &Topology,
+    ) -> Result<Vec<ServerCapacity>, PlacementError> {
+        let mut all = all_capacities(topology, state, &self.key.disk)?;
+        let prices = Prices::of(state, topology, self.key.placement, &self.key.disk);
+        all.iter_mut().for_each(|it| it.prices = prices.of_server(it.server).to_vec());
+        Ok(all)
     }
 
     /// Fails if a new volume would need a hung disk, or a stalled one that has not finished the
@@ -225,9 +243,11 @@ fn has_only_unknown_sizes(topology: &Topology) -> bool {
 }
 
 /// Refuses a new layout while the cluster has too many empty volumes. Any client that may assign
-/// can name new collections, and unused ones must not exhaust memory.
+/// can name new collections, and unused ones must not exhaust memory. Without a TTL, the built-in
+/// collections have few layouts.
 pub(crate) fn check_unused(layouts: &Layouts, key: &LayoutKey) -> Result<(), Problem> {
-    if layouts.unused < MAX_UNUSED || layouts.layouts.contains_key(key) {
+    let is_exempt = is_built_in(&key.collection) && key.ttl == Ttl::NONE;
+    if layouts.unused < MAX_UNUSED || is_exempt || layouts.layouts.contains_key(key) {
         return Ok(());
     }
     let message = format!(
@@ -248,4 +268,23 @@ pub(crate) fn waiting_for_disk() -> Problem {
 pub(crate) fn listed(mut urls: Vec<String>) -> String {
     urls.sort_unstable();
     dulse_shared::plural::listed(&urls, MAX_NAMED, ", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unused_volumes_keep_out_new_collections_but_not_the_first_s3_object() {
+        let mut layouts = Layouts::default();
+        layouts.unused = MAX_UNUSED;
+        let key = |name: &str| LayoutKey {
+            collection: name.parse().unwrap(),
+            ..crate::testing::plain_layout()
+        };
+        assert_eq!(
+            ["new", "s3", ""].map(|name| check_unused(&layouts, &key(name)).is_ok()),
+            [false, true, true]
+        );
+    }
 }

@@ -4,6 +4,7 @@
 //! servers, their network to two masters, and time are simulated. Consensus, clients and disks are
 //! not. A failing seed is printed, and replays exactly.
 
+mod filling;
 mod flaw;
 mod invariants;
 mod life_cycle;

@@ -15,6 +15,7 @@ mod copies;
 pub mod corruption;
 mod details;
 pub mod failed_copies;
+mod file_systems;
 pub mod replicas;
 mod server;
 mod servers;
@@ -28,6 +29,7 @@ pub use change::TopologyChange;
 pub(crate) use copies::{DirectoryFacts, RefusedCopy};
 pub(crate) use details::ServerDetails;
 pub use dulse_shared::net::public_url::host_of;
+pub(crate) use file_systems::{free_shares, users_by_file_system};
 pub(crate) use server::{
     DeathCause, SILENCE_LIMIT, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
 };

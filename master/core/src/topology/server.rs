@@ -95,10 +95,14 @@ pub struct VolumeServer {
     pub set_aside: Vec<SetAsideReplica>,
     /// The corrupt needles of the server's replicas.
     pub(crate) corrupt: BTreeMap<VolumeId, CorruptReplica>,
+    /// The number of corrupt needles that this run has repaired.
+    pub(crate) repaired_needles: u64,
     /// The volumes whose replica here has a lasting read error, and so cannot be copied.
     pub unreadable: Vec<VolumeId>,
     /// The volumes whose replica here is being vacuumed.
     pub(crate) vacuumed: Vec<VolumeId>,
+    /// The volumes that the uploads in progress here will fill.
+    pub(crate) filling: Vec<VolumeId>,
     pub(crate) verification: VerificationFacts,
     /// Volume files that belong to no cluster.
     pub foreign: Vec<ForeignVolume>,
@@ -158,8 +162,10 @@ impl VolumeServer {
             stale: BTreeMap::new(),
             set_aside: Vec::new(),
             corrupt: BTreeMap::new(),
+            repaired_needles: 0,
             unreadable: Vec::new(),
             vacuumed: Vec::new(),
+            filling: Vec::new(),
             verification: VerificationFacts::default(),
             foreign: Vec::new(),
             unserved: Vec::new(),

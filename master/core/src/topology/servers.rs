@@ -235,7 +235,7 @@ impl Topology {
         change
     }
 
-    /// Records which of a server's replicas are stale, corrupt, set aside or being vacuumed.
+    /// Records which of a server's replicas are stale, corrupt, set aside, being vacuumed or filling.
     pub fn note_replicas(&mut self, server: ServerId, facts: &ServerFacts) -> TopologyChange {
         let Some(server) = self.servers.get_mut(&server) else { return TopologyChange::None };
         server.set_aside.clone_from(&facts.set_aside);
@@ -246,12 +246,16 @@ impl Topology {
         let trashed = facts.trashed.as_ref().map(|ids| ids.iter().copied().collect());
         let is_same = server.stale == stale
             && server.vacuumed == facts.vacuumed
+            && server.filling == facts.filling
+            && server.repaired_needles == facts.repaired_needles
             && server.verification.reported == verifications
             && server.verification.trashed == trashed
             && server.unreadable == facts.unreadable;
         server.unreadable.clone_from(&facts.unreadable);
         server.stale = stale;
         server.vacuumed.clone_from(&facts.vacuumed);
+        server.filling.clone_from(&facts.filling);
+        server.repaired_needles = facts.repaired_needles;
         server.verification.reported = verifications;
         server.verification.trashed = trashed;
         server.verification.released.clear();

@@ -15,13 +15,14 @@ use dulse_shared::{
 
 use super::{
     Capacity, DiskId, LayoutKey, Layouts, PlacedVolume, RepairProgressTotals, ServerLocation,
-    VolumeLayout, VolumeStatus, WritableVolume, former_replicas::volumes_to_verify,
-    writable::WritableBuilder,
+    VolumeLayout, VolumeStatus, WritableVolume,
+    former_replicas::volumes_to_verify,
+    writable::{PrimaryDisk, WritableBuilder},
 };
 use crate::{
     placement::{
-        Shortfall, Site, default_disk, is_to_be_created, machine_count, server_count,
-        was_never_created,
+        Prices, Shortfall, Site, default_disk, is_to_be_created, machine_count, server_count,
+        was_never_created, waste,
     },
     topology::{
         Topology, VolumeServer,
@@ -48,6 +49,8 @@ impl Layouts {
                 .or_insert_with(|| server_count(state, topology, &dir.disk));
         }
         let mut builder = Builder {
+            topology,
+            prices: HashMap::new(),
             servers_by_disk,
             servers,
             machines: machine_count(state, topology),
@@ -66,7 +69,7 @@ impl Layouts {
         for config in state.configs() {
             builder.add(state, config);
         }
-        builder.finish(topology)
+        builder.finish()
     }
 }
 
@@ -94,6 +97,9 @@ struct MemberView<'a> {
 }
 
 struct Builder<'a> {
+    topology: &'a Topology,
+    /// The prices of the placements and disk types that have a writable volume.
+    prices: HashMap<(ReplicaPlacement, &'a DiskType), Prices>,
     servers: HashMap<ServerId, ServerEntry<'a>>,
     machines: usize,
     /// The number of servers that have each disk type.
@@ -114,6 +120,7 @@ struct LayoutDraft {
     unused: usize,
     /// Whether any volume of the layout was ever written.
     is_written: bool,
+    has_filled_volume: bool,
     unreported: usize,
     returning: usize,
     needles: u64,
@@ -200,6 +207,12 @@ impl<'a> Builder<'a> {
         if self.is_closed_by_disk_type(config, &members) {
             status = status.max(VolumeStatus::Closed);
         }
+        let is_wasteful = status == VolumeStatus::Writable && {
+            let prices = self.prices.entry((config.placement, &config.disk)).or_insert_with(|| {
+                Prices::of(state, self.topology, config.placement, &config.disk)
+            });
+            waste(members.iter().map(|member| prices.of_server(member.id))) > 0
+        };
         let placed = PlacedVolume {
             epoch: config.epoch,
             status,
@@ -207,8 +220,9 @@ impl<'a> Builder<'a> {
             is_in_sync: is_in_sync(config, &members),
             is_stalled: members.iter().any(|member| member.disk > DiskStatus::Working),
             is_second_choice: status == VolumeStatus::Writable
-                && (is_moving(state, config)
-                    || is_vacuumed(config, &members)
+                && (is_wasteful
+                    || is_moving(state, config)
+                    || is_vacuumed_or_filling(config, &members)
                     || is_too_close(config, &members, self.machines)),
         };
         let is_heard =
@@ -227,13 +241,16 @@ impl<'a> Builder<'a> {
         let draft = self.layouts.entry(key).or_default();
         draft.unused += usize::from(is_unused);
         draft.is_written |= !is_unused;
+        draft.has_filled_volume |=
+            longest.is_some_and(|it| it.size_bytes >= nearly_full_bytes(self.limit_bytes));
         draft.unreported += usize::from(is_unreported);
         draft.returning += usize::from(is_returning(config, &members, status));
         draft.needles += seen_needles.0;
         draft.needle_bytes += seen_needles.1;
-        if let Some((volume, disk, place)) = with_space.filter(|_| status == VolumeStatus::Writable)
+        if status == VolumeStatus::Writable
+            && let Some((volume, disk)) = with_space
         {
-            draft.writable.push(volume, disk, place);
+            draft.writable.push(volume, disk);
             draft.second_choices += usize::from(placed.is_second_choice);
         }
         *self.built.status_counts.entry(status).or_default() += 1;
@@ -247,8 +264,8 @@ impl<'a> Builder<'a> {
             && self.servers_by_disk.get(&config.disk) >= Some(&config.placement.copies())
     }
 
-    fn finish(self, topology: &Topology) -> Layouts {
-        let Self { mut built, layouts, limit_bytes, .. } = self;
+    fn finish(self) -> Layouts {
+        let Self { mut built, layouts, limit_bytes, topology, .. } = self;
         built.unused = layouts.values().filter(|it| !it.is_written).map(|it| it.unused).sum();
         let finished = layouts.into_iter().map(|((collection, placement, ttl, disk), draft)| {
             let collection = collection.clone();
@@ -269,6 +286,7 @@ impl LayoutDraft {
             remaining_bytes: writable.volumes().map(|volume| volume.remaining_bytes).sum(),
             needle_bytes: seen.min(limit_bytes / MAX_NEEDLE_SHARE).max(1),
             second_choices: self.second_choices,
+            has_filled_volume: self.has_filled_volume,
             unreported: self.unreported,
             returning: self.returning,
             writable,
@@ -281,9 +299,11 @@ fn is_moving(state: &ClusterState, config: &VolumeConfig) -> bool {
     config.members.iter().any(|member| state.is_leaving(config.id, member.server))
 }
 
-/// Whether a replica is being vacuumed. The vacuum would have to copy new files too.
-fn is_vacuumed(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
-    members.iter().filter_map(|it| it.seen).any(|seen| seen.server.vacuumed.contains(&config.id))
+/// Whether a replica is being vacuumed, so that the vacuum would have to copy new files too, or
+/// uploads in progress will fill the volume.
+fn is_vacuumed_or_filling(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
+    let mut servers = members.iter().filter_map(|it| Some(it.seen?.server));
+    servers.any(|it| it.vacuumed.contains(&config.id) || it.filling.contains(&config.id))
 }
 
 /// Whether replicas share a rack or data center against their placement, or share one of several
@@ -310,7 +330,7 @@ fn writable_volume(
     config: &VolumeConfig,
     members: &[MemberView<'_>],
     limit_bytes: u64,
-) -> Option<(WritableVolume, DiskId, Arc<ServerLocation>)> {
+) -> Option<(WritableVolume, PrimaryDisk)> {
     let first = members.first()?;
     let device = first.report?.device;
     let reports: Option<Vec<(&ServerEntry<'_>, &VolumeReport)>> =
@@ -323,10 +343,20 @@ fn writable_volume(
             remaining_bytes.min(limit_bytes.saturating_sub(report.size_bytes)).min(on_disk);
         size_bytes = size_bytes.max(report.size_bytes);
     }
-    let nearly_full_bytes = limit_bytes / 100 * NEARLY_FULL_PERCENT;
-    let until_nearly_full_bytes = nearly_full_bytes.saturating_sub(size_bytes);
+    let until_nearly_full_bytes = nearly_full_bytes(limit_bytes).saturating_sub(size_bytes);
     let volume = WritableVolume { id: config.id, remaining_bytes, until_nearly_full_bytes };
-    Some((volume, DiskId { server: first.id, device }, first.seen?.place.clone()))
+    let primary = first.seen?;
+    let server_free_bytes = primary.free_bytes.get(first.report?.disk.0.as_str()).copied();
+    let disk = PrimaryDisk {
+        id: DiskId { server: first.id, device },
+        place: primary.place.clone(),
+        server_free_bytes: server_free_bytes.unwrap_or(0),
+    };
+    Some((volume, disk))
+}
+
+const fn nearly_full_bytes(limit_bytes: u64) -> u64 {
+    limit_bytes / 100 * NEARLY_FULL_PERCENT
 }
 
 /// The number and total size of the needles in a replica, including garbage.

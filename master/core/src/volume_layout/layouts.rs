@@ -78,18 +78,7 @@ impl VolumeStatus {
             Self::MissingCopies => {
                 "is under-replicated: add a volume server if re-replication does not start"
             }
-            // The server's own messages for these five advise a client whose upload was refused.
             Self::OnServer(Condition::Full) => "serves reads and deletes, and takes no new needles",
-            Self::OnServer(Condition::NoRoom) => {
-                "is out of disk space and cannot accept uploads: free disk space"
-            }
-            Self::OnServer(Condition::Sealed) => {
-                "is read-only until the missing replicas are restored"
-            }
-            Self::OnServer(Condition::OldFormat) => {
-                "is read-only because it uses an older file format"
-            }
-            Self::OnServer(Condition::Expired) => "has expired",
             Self::OnServer(condition) => condition.sentence(),
             Self::Diverged => {
                 "is inconsistent across replicas and excluded from new assignments: run `dulse \
@@ -129,8 +118,9 @@ pub struct PlacedVolume {
     pub is_in_sync: bool,
     /// Whether a member's disk is stalled. Assignments then pick the volume only as a last resort.
     pub(crate) is_stalled: bool,
-    /// Whether a replica is being moved or vacuumed, or the replicas are too close together. The
-    /// volume then gets no new files while another can take them.
+    /// Whether a replica is being moved or vacuumed, uploads in progress will fill the volume, or the
+    /// replicas are too close together or waste space. The volume then gets no new files while
+    /// another can take them.
     pub(crate) is_second_choice: bool,
 }
 

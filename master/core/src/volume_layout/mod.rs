@@ -17,7 +17,7 @@ mod tests;
 mod writable;
 
 pub(crate) use build::NEARLY_FULL_PERCENT;
-pub(crate) use capacity::{Capacity, UsableCapacity};
+pub(crate) use capacity::Capacity;
 pub(crate) use expected::ExpectedBytes;
 pub(crate) use key::LayoutKey;
 pub use layouts::{Layouts, VolumeStatus};

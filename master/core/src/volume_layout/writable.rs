@@ -4,8 +4,8 @@
 //! wait for each other. So within one [`Turn`], all of a layout's assignments on a disk go to the
 //! same volume. Volumes get turns in proportion to their remaining space, so they fill up together.
 //!
-//! The disk is picked at random, weighted by its remaining space. A disk is a file system: two data
-//! directories on one count as one.
+//! The disk is picked at random, weighted by its server's free space, so that servers of unequal size
+//! fill up together too. A disk is a file system: two data directories on one count as one.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -48,6 +48,14 @@ pub struct DiskId {
     pub(crate) device: u64,
 }
 
+/// The disk of a volume's primary.
+pub(super) struct PrimaryDisk {
+    pub(super) id: DiskId,
+    pub(super) place: Arc<ServerLocation>,
+    /// The free bytes above the reserve, on all of the server's disks of this type.
+    pub(super) server_free_bytes: u64,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WritableVolume {
     pub id: VolumeId,
@@ -71,6 +79,8 @@ pub struct Writable {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Disk {
     place: Arc<ServerLocation>,
+    /// The disk's share of its server's free space.
+    weight: u64,
     volumes: Vec<WritableVolume>,
     /// The cumulative weights of `volumes`.
     weight_up_to: Vec<u64>,
@@ -112,17 +122,11 @@ pub(super) struct WritableBuilder {
 }
 
 impl WritableBuilder {
-    /// Adds a volume, with the disk and the location of its primary.
-    pub(super) fn push(
-        &mut self,
-        volume: WritableVolume,
-        disk: DiskId,
-        place: Arc<ServerLocation>,
-    ) {
+    pub(super) fn push(&mut self, volume: WritableVolume, disk: PrimaryDisk) {
         let disks = &mut self.writable.disks;
-        let index = *self.known_disks.entry(disk).or_insert(disks.len());
+        let index = *self.known_disks.entry(disk.id).or_insert(disks.len());
         if index == disks.len() {
-            disks.push(Disk::at(place));
+            disks.push(Disk::new(disk));
         }
         if let Some(disk) = disks.get_mut(index) {
             disk.push(volume);
@@ -132,25 +136,37 @@ impl WritableBuilder {
 
     pub(super) fn finish(self) -> Writable {
         let mut writable = self.writable;
-        writable.weight_up_to = running_sums(writable.disks.iter().map(Disk::weight));
+        let mut disks_by_server = HashMap::<ServerId, u64>::new();
+        self.known_disks.keys().for_each(|id| *disks_by_server.entry(id.server).or_default() += 1);
+        for (id, index) in self.known_disks {
+            let disk = &mut writable.disks[index];
+            disk.weight = disk.weight / disks_by_server[&id.server] + 1;
+        }
+        writable.weight_up_to = running_sums(writable.disks.iter().map(|disk| disk.weight));
         writable.counts = total_counts(writable.disks.iter());
         writable
     }
 }
 
 impl Writable {
+    /// Server `n` has `n` GiB free.
     #[cfg(test)]
     pub fn of(
         volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>)>,
     ) -> Self {
         let mut builder = WritableBuilder::default();
-        volumes.into_iter().for_each(|(volume, disk, place)| builder.push(volume, disk, place));
+        for (volume, id, place) in volumes {
+            let number = (1..).zip(1..).find(|(n, _)| crate::testing::server(*n) == id.server);
+            let server_free_bytes = number.map_or(0, |(_, number): (_, u64)| number << 30);
+            builder.push(volume, PrimaryDisk { id, place, server_free_bytes });
+        }
         builder.finish()
     }
 
-    /// The servers that are the primary of any of these volumes.
+    /// The servers that are the primary of any of these volumes that is not nearly full.
     pub fn servers(&self) -> HashSet<ServerId> {
-        self.disks.iter().map(|disk| disk.place.server).collect()
+        let with_space = self.disks.iter().filter(|disk| disk.nearly_full < disk.volumes.len());
+        with_space.map(|disk| disk.place.server).collect()
     }
 
     pub(crate) fn ids(&self) -> &[VolumeId] {
@@ -207,27 +223,23 @@ impl Writable {
             return pick_among(from.iter().chain(before), wanted, is_allowed);
         }
         let there: Vec<&Disk> = self.disks.iter().filter(|d| d.is_at(wanted.location)).collect();
-        let start = draw(&running_sums(there.iter().map(|disk| disk.weight())), rng)?;
+        let start = draw(&running_sums(there.iter().map(|disk| disk.weight)), rng)?;
         let (before, from) = there.split_at_checked(start)?;
         pick_among(from.iter().chain(before).copied(), wanted, is_allowed)
     }
 }
 
 impl Disk {
-    const fn at(place: Arc<ServerLocation>) -> Self {
-        Self { place, volumes: Vec::new(), weight_up_to: Vec::new(), nearly_full: 0 }
+    fn new(PrimaryDisk { place, server_free_bytes, .. }: PrimaryDisk) -> Self {
+        let weight = server_free_bytes / WEIGHT_UNIT;
+        Self { place, weight, volumes: Vec::new(), weight_up_to: Vec::new(), nearly_full: 0 }
     }
 
     fn push(&mut self, volume: WritableVolume) {
         let weight = volume.remaining_bytes / WEIGHT_UNIT + 1;
-        self.weight_up_to.push(self.weight() + weight);
+        self.weight_up_to.push(self.weight_up_to.last().unwrap_or(&0) + weight);
         self.nearly_full += usize::from(volume.until_nearly_full_bytes == 0);
         self.volumes.push(volume);
-    }
-
-    /// The total weight of the disk's volumes, which is proportional to their remaining space.
-    fn weight(&self) -> u64 {
-        self.weight_up_to.last().copied().unwrap_or(0)
     }
 
     fn is_at(&self, location: &LocationFilter) -> bool {
@@ -306,6 +318,8 @@ pub struct VolumeLayout {
     pub(crate) writable: Writable,
     /// How many of the writable volumes get new files only if no other can take them.
     pub(crate) second_choices: usize,
+    /// Whether any volume of the layout is full or nearly so, which a small collection's never is.
+    pub(crate) has_filled_volume: bool,
     /// The bytes that still fit into the writable volumes.
     pub(crate) remaining_bytes: u64,
     /// The mean record size, which an assignment of unknown size is expected to take.
@@ -384,12 +398,12 @@ mod tests {
     }
 
     #[test]
-    fn volumes_and_disks_are_picked_by_their_share_of_the_space_left() {
-        // 12 parts of space: 1 and 3 on one disk, 2 and 6 on another.
-        let capacities = [(1, GB, 1, 0), (2, 3 * GB, 1, 0), (3, 2 * GB, 1, 1), (4, 6 * GB, 2, 0)];
+    fn servers_are_picked_by_their_free_space_and_a_disk_s_volumes_by_theirs() {
+        // Server 1 has a third of the free space, and two disks.
+        let capacities = [(1, GB, 1, 0), (2, 3 * GB, 1, 0), (3, 9 * GB, 1, 1), (4, GB / 9, 2, 0)];
         let anywhere = LocationFilter::default();
         let picks = picks(&writable(&capacities), &[], &anywhere, 0..1200, &|_| 0);
-        for (n, due) in [(1, 10_000), (2, 30_000), (3, 20_000), (4, 60_000)] {
+        for (n, due) in [(1, 5_000), (2, 15_000), (3, 20_000), (4, 80_000)] {
             let count = picks[&volume(n)];
             assert!(count.abs_diff(due) < due / 20, "volume {n}: {count}, where {due} are due");
         }

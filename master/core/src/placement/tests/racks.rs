@@ -6,7 +6,7 @@ use dulse_shared::wire::VolumeConfig;
 use super::*;
 use crate::{
     testing::{plain_layout, report_of, volume},
-    volume_layout::{LayoutKey, UsableCapacity},
+    volume_layout::LayoutKey,
 };
 
 /// A cluster with one volume. Its servers are numbered from 1.
