@@ -45,6 +45,14 @@ fn run_command(cli: Cli) -> Result<(), Exit> {
         relative_dir::warn(&cli);
     }
     command_log::set_command(cli.name);
+    let is_long = match &cli.command {
+        Command::S3(_) | Command::Volume(_) => !cli.command.is_role(),
+        Command::Ls(_) | Command::Undelete(_) | Command::Backup(_) | Command::Restore(_) => true,
+        _ => false,
+    };
+    if is_long {
+        dulse_shared::net::peer::connect_patiently();
+    }
     match cli.command {
         Command::Server(args) => roles::run_server(*args),
         Command::Master(args) => roles::run_master(args),

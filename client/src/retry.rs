@@ -33,6 +33,19 @@ pub async fn poll_progress<A, F: Future<Output = Result<A, ClientError>>>(
     }
 }
 
+/// Repeats a request that changes nothing, after a transient error.
+pub async fn repeat_read<A, F: Future<Output = Result<A, ClientError>>>(
+    request: impl Fn() -> F,
+) -> Result<A, ClientError> {
+    let mut backoff = BACKOFF;
+    loop {
+        match request().await {
+            Err(error) if error.is_passing() && backoff.pause().await => {}
+            result => return result,
+        }
+    }
+}
+
 fn is_leader_unavailable(error: &ClientError) -> bool {
     matches!(
         error,

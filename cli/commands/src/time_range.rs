@@ -1,10 +1,10 @@
 //! The flags `--since` and `--until`.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dulse_backup::directory::time_text;
 use dulse_cli_roles::flags::parse_duration;
-use dulse_shared::{id::Ts, process::Exit};
+use dulse_shared::{clock::Clock, id::Ts, process::Exit};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// The stamps from `since` on, and before `until`.
@@ -33,13 +33,17 @@ impl TimeRange {
     }
 }
 
+pub(crate) fn now() -> SystemTime {
+    UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns())
+}
+
 pub(crate) fn parse_time(text: &str) -> Result<Ts, String> {
     let time = match OffsetDateTime::parse(text, &Rfc3339) {
         Ok(time) => time.into(),
         Err(_) => {
             let expected = |_| "expected an age such as 2h, or a time such as 2027-01-05T12:00:00Z";
             let age = parse_duration(text).map_err(expected)?;
-            SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH)
+            now().checked_sub(age).unwrap_or(UNIX_EPOCH)
         }
     };
     let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -29,6 +29,7 @@ use self::{
     pools::{Destinations, Pools},
 };
 pub use self::{
+    connector::connect_patiently,
     error::{CallError, PeerError},
     resolution::Resolution,
 };

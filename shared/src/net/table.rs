@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// The number of rows on a page.
 const ROWS: usize = 100;
+/// Separates a row's text from its fields, which are words such as `collection=photos`.
+pub const FIELDS: char = '\0';
 
 /// A sortable column.
 #[derive(Debug)]
@@ -153,10 +155,15 @@ fn order<'a, R>(columns: &'a [Column<R>], sort: &str) -> Option<(&'a Column<R>, 
     Some((column, sort.starts_with('-')))
 }
 
-/// Whether `text` contains all `words`, ignoring case.
+/// Whether `text` contains all `words`, ignoring case. A word also matches one of the row's
+/// [fields](FIELDS), if it is exactly that.
 pub fn has_words(text: &str, words: &str) -> bool {
-    let text = text.to_lowercase();
-    words.to_lowercase().split_whitespace().all(|word| text.contains(word))
+    let (plain, fields) = text.split_once(FIELDS).unwrap_or((text, ""));
+    let plain = plain.to_lowercase();
+    let matches = |word: &str| {
+        plain.contains(&word.to_lowercase()) || fields.split(' ').any(|field| field == word)
+    };
+    words.split_whitespace().all(matches)
 }
 
 #[cfg(test)]

@@ -186,6 +186,9 @@ pub struct BackupReport {
     /// complete run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiring: Option<String>,
+    /// A checksum of the backup directory's path, which tells the unnamed backups apart.
+    #[serde(default)]
+    pub directory: u32,
 }
 
 impl BackupReport {

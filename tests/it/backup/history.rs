@@ -63,8 +63,11 @@ fn the_status_warns_of_a_deferral_in_a_backup_without_a_name() {
     for flag in ["--keep-last=3", "--keep-last=3", "--keep-last=3", "--keep-last=1"] {
         succeeds(&server, &format!("backup create {flag}"), dir.path());
     }
+    succeeds(&server, "backup create", tempfile::tempdir().unwrap().path());
     let status = administer(&server, "status");
     assert!(status.contains("MIRROR_EXPIRING: in a backup without a name"), "{status}");
+    succeeds(&server, "backup create --keep-last=1 --keep-daily=0 --keep-monthly=0", dir.path());
+    assert!(!administer(&server, "status").contains("MIRROR_EXPIRING"));
 }
 
 #[test]

@@ -33,6 +33,8 @@ pub(super) struct Reporter {
     record: StatusRecord,
     /// The file system of the backup directory, known once the directory is open.
     file_system: Option<FileSystem>,
+    /// See [`BackupReport::directory`].
+    directory: u32,
     has_warned_of_sharing: bool,
     has_warned_of_run_record: bool,
     /// Whether the directory had no backup when it was opened.
@@ -50,6 +52,7 @@ impl Reporter {
             kind,
             record,
             file_system: None,
+            directory: 0,
             has_warned_of_sharing: false,
             has_warned_of_run_record: false,
             is_first_run: false,
@@ -99,8 +102,10 @@ impl Reporter {
     }
 
     fn examine(&mut self, dir: &Path) -> Result<(), Exit> {
-        self.file_system = destination::file_system_of(dir)
-            .map_err(|error| Exit::Failed(format!("cannot examine {}: {error}", dir.display())))?;
+        let cannot = |error| Exit::Failed(format!("cannot examine {}: {error}", dir.display()));
+        self.file_system = destination::file_system_of(dir).map_err(cannot)?;
+        let path = dir.canonicalize().map_err(cannot)?;
+        self.directory = crc32c::crc32c(path.as_os_str().as_encoded_bytes());
         Ok(())
     }
 
@@ -176,7 +181,7 @@ impl Reporter {
             round_ms,
             is_damaged,
             expiring,
-            file_system: None,
+            ..Default::default()
         })
         .await;
         if let Some(vanished) = &self.vanished {
@@ -210,7 +215,11 @@ impl Reporter {
         if matches!(self.record, StatusRecord::Named(_)) {
             return;
         }
-        let report = BackupReport { file_system: self.file_system.clone(), ..report };
+        let report = BackupReport {
+            file_system: self.file_system.clone(),
+            directory: self.directory,
+            ..report
+        };
         if let Err(error) =
             self.client.post_to_the_leader::<_, ()>(BackupReport::ROUTE, &report, CALL_LIMIT).await
         {

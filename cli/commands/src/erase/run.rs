@@ -1,6 +1,6 @@
 //! The steps of an erase: confirm, vacuum, await the shards, empty the trash, and look again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use dulse_cli_roles::admin::with_progress;
 use dulse_client::Client;
@@ -11,6 +11,7 @@ use dulse_shared::{
     protocol::erase::{EmptyTrash, TrashEntry},
 };
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::surveys::{Generations, Surveys};
 use crate::calls::vacuum_quietly;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::buckets::Buckets;
-use crate::restore::parse_entry;
+use crate::{restore::parse_entry, time_range};
 
 /// The maximum length of a line, which may be a file's URL.
 const MAX_LINE_BYTES: u64 = 4 << 10;
@@ -37,7 +37,7 @@ impl Wanted {
         let metadata = file.metadata()?;
         let mut reader = BufReader::new(file);
         reader.fill_buf()?;
-        let now = SystemTime::now();
+        let now = time_range::now();
         let time = if metadata.is_file() { metadata.modified()?.min(now) } else { now };
 
         let mut fids = Buckets::new(spool_dir.join("wanted"));

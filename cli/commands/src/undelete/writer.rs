@@ -3,7 +3,7 @@
 use std::{
     cell::RefCell,
     collections::{BTreeSet, HashMap},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use dulse_client::ClientError;
@@ -13,6 +13,7 @@ use dulse_shared::{
     wire::Code,
 };
 use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
+use tokio::time::Instant;
 
 use super::{
     budget::{Budget, saved_files},

@@ -3,7 +3,7 @@
 use std::{cell::Cell, sync::Arc};
 
 use dulse_catalog::Catalog;
-use dulse_client::Client;
+use dulse_client::{Client, retry::repeat_read};
 use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OrphanAction};
 use dulse_shared::{
     id::VolumeId,
@@ -74,7 +74,7 @@ impl S3Data {
         let collection = COLLECTION.parse().map_err(|_| {
             Exit::Failed("internal error: the name of the S3 collection is invalid".to_owned())
         })?;
-        self.catalog.held_volumes(&collection).await.map_err(failed)
+        repeat_read(|| self.catalog.held_volumes(&collection)).await.map_err(failed)
     }
 
     /// Searches all needles of S3's collection for orphans, a page at a time.
@@ -85,7 +85,7 @@ impl S3Data {
     ) -> Result<OrphanScanCounts, Exit> {
         // Masters that have not formed a cluster list no volumes, which must not look like a
         // successful scan.
-        self.catalog.rows(&[]).await.map_err(failed)?;
+        repeat_read(|| self.catalog.rows(&[])).await.map_err(failed)?;
         let volumes = self.held_volumes().await?;
         let position = Cell::new(0);
         let needles = Cell::new(0);
@@ -95,8 +95,9 @@ impl S3Data {
                 position.set(position.get() + 1);
                 let mut first = None;
                 loop {
-                    let page =
-                        self.catalog.described_needles(volume, first).await.map_err(failed)?;
+                    let page = repeat_read(|| self.catalog.described_needles(volume, first))
+                        .await
+                        .map_err(failed)?;
                     needles.set(needles.get() + page.needles.len());
                     orphans.add(page.needles).await.map_err(request_failed)?;
                     first = page.next;

@@ -25,6 +25,8 @@ const KEY: &str = "#backup";
 const SHARED_KEY: &str = "#backup-beside-data";
 /// The age at which an unnamed backup counts as late: by then a weekly backup has been missed.
 const LATE_SECS: u64 = 8 * 24 * 3_600;
+/// The most warnings of other directories that a row keeps.
+const MAX_OTHER_WARNINGS: usize = 16;
 /// The maximum tolerated clock skew between masters.
 const MAX_SKEW_MS: u64 = 60_000;
 
@@ -42,6 +44,30 @@ struct Row {
     /// level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expiring: Option<String>,
+    /// The checksum of the directory's path. 0 if the command has not reported it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    directory: u32,
+    /// The warnings of the other directories that share this row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    others: Vec<ExpiryWarning>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ExpiryWarning {
+    directory: u32,
+    began_at_ms: u64,
+    sentence: String,
+}
+
+/// The warnings in a row whose backups are not late, the oldest first.
+fn expiry_warnings(cluster: &Cluster, key: &str) -> Vec<ExpiryWarning> {
+    let row = cluster.log.catalog_row(key).and_then(|row| serde_json::from_str(&row.value).ok());
+    let Some(Row { began_at_ms, expiring, directory, mut others, .. }) = row else {
+        return Vec::new();
+    };
+    others.extend(expiring.map(|sentence| ExpiryWarning { directory, began_at_ms, sentence }));
+    others.retain(|it| cluster.wall_ms().saturating_sub(it.began_at_ms) / 1_000 <= LATE_SECS);
+    others
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -77,13 +103,17 @@ pub(super) struct UnreliableBackups {
 
 /// Records the report of an unnamed backup. Fails unless this master is the leader.
 pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Problem> {
-    let BackupReport { round_ms, file_system, is_damaged, expiring } = report;
+    let BackupReport { round_ms, file_system, is_damaged, expiring, directory } = report;
     cluster.log.require_leadership()?;
     let key = if file_systems::is_shared(cluster, file_system.as_ref()) { SHARED_KEY } else { KEY };
     let is_checked = file_system.is_some();
     let began_at_ms = cluster.wall_ms().saturating_sub(round_ms);
     let expiring = expiring.as_deref().map(bounded_sentence);
-    let row = Row { began_at_ms, is_damaged, is_checked, expiring };
+    let mut others = expiry_warnings(cluster, key);
+    // A warning of an unknown directory may be this one's.
+    others.retain(|other| ![directory, 0].contains(&other.directory));
+    others.drain(..others.len().saturating_sub(MAX_OTHER_WARNINGS));
+    let row = Row { began_at_ms, is_damaged, is_checked, expiring, directory, others };
     let value = serde_json::to_string(&row)
         .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let commit = Commit { rows: vec![(key.to_owned(), Some(value.into()))], ..Commit::default() };
@@ -167,11 +197,10 @@ pub(super) fn notices(
 /// command retires such a backup, so its notice ends once it is late. Do not call it inside
 /// [`Cluster::read`].
 pub(super) fn expiry_notices(cluster: &Cluster) -> impl Iterator<Item = Finding> {
-    [KEY, SHARED_KEY].into_iter().filter_map(|key| {
-        let row: Row = serde_json::from_str(&cluster.log.catalog_row(key)?.value).ok()?;
-        let is_late = cluster.wall_ms().saturating_sub(row.began_at_ms) / 1_000 > LATE_SECS;
-        let sentence = format!("in a backup without a name, {}", row.expiring?);
-        (!is_late).then(|| Finding::new(FindingCode::MirrorExpiring, sentence))
+    let warnings = [KEY, SHARED_KEY].into_iter().flat_map(|key| expiry_warnings(cluster, key));
+    warnings.map(|warning| {
+        let sentence = format!("in a backup without a name, {}", warning.sentence);
+        Finding::new(FindingCode::MirrorExpiring, sentence)
     })
 }
 

@@ -5,7 +5,10 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -40,6 +43,19 @@ use crate::{
 
 /// The timeout for DNS resolution, TCP connect and TLS handshake together.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// The timeout in a long command, which must outlast a loaded machine more than fail over quickly.
+const PATIENT_CONNECT_LIMIT: Duration = Duration::from_secs(10);
+
+static IS_PATIENT: AtomicBool = AtomicBool::new(false);
+
+/// Makes this process wait longer for its connections. Call it before any client is created.
+pub fn connect_patiently() {
+    IS_PATIENT.store(true, Ordering::Relaxed);
+}
+
+fn connect_limit() -> Duration {
+    if IS_PATIENT.load(Ordering::Relaxed) { PATIENT_CONNECT_LIMIT } else { CONNECT_LIMIT }
+}
 
 /// The TCP keepalive interval. A member that acknowledges nothing for three intervals is unreachable.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -87,7 +103,7 @@ impl Connector {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         // The timeout is divided among a name's addresses, so an unresponsive one leaves time for the others.
-        tcp.set_connect_timeout(Some(CONNECT_LIMIT));
+        tcp.set_connect_timeout(Some(connect_limit()));
         // A peer that loses power sends no reset, so without keepalives a download would hang forever.
         tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
         tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
@@ -143,7 +159,7 @@ impl Service<Uri> for Connector {
                 Ok(Box::new(secure) as _)
             };
             let slow = |_| slow(&address);
-            timeout(CONNECT_LIMIT, opening).await.map_err(slow).flatten().map(TokioIo::new)
+            timeout(connect_limit(), opening).await.map_err(slow).flatten().map(TokioIo::new)
         })
     }
 }
@@ -162,7 +178,7 @@ fn no_connection(address: &str, error: &(dyn Error + 'static)) -> PeerError {
 fn slow(address: &str) -> PeerError {
     unreachable(
         address,
-        CallError::Connect(format!("connection timed out after {CONNECT_LIMIT:?}")),
+        CallError::Connect(format!("connection timed out after {:?}", connect_limit())),
     )
 }
 

@@ -21,6 +21,8 @@ use crate::memory::Pool;
 /// How long a pooled connection may be idle. It is shorter than the server's idle timeout, so that
 /// the client closes the connection first.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
+/// The most headers in a response. A file's has the 100 that its upload may have, and the server's own.
+const MAX_RESPONSE_HEADERS: usize = 150;
 /// The maximum number of connection pools, which is more than a server has runtimes. It bounds the
 /// memory of a program that starts a runtime for each call.
 const MAX_POOLS: usize = 1_024;
@@ -95,6 +97,7 @@ impl Pools {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_LIMIT)
             .http1_max_buf_size(buffer_bytes())
+            .http1_max_headers(MAX_RESPONSE_HEADERS)
             .build(self.connector.clone());
         let response = client.request(request);
         let mut clients = self.clients.write();
