@@ -88,7 +88,12 @@ function offer(group, isOffered) {
   group.hidden = group.disabled = !isOffered;
 }
 
-/// `stage` is `input`, `refused`, `waiting`, `preview`, `running`, `done` or `failed`.
+/// Every other part of a message is a command between backticks.
+function asTextOrCommand(text, index) {
+  return index % 2 ? Object.assign(document.createElement('code'), { textContent: text }) : text;
+}
+
+/// `stage` is `input`, `refused`, `waiting`, `preview`, `needless`, `running`, `done` or `failed`.
 function show(stage, message = '') {
   const hasStarted = ['running', 'done', 'failed'].includes(stage);
   dialog.dataset.stage = stage;
@@ -102,12 +107,12 @@ function show(stage, message = '') {
   }
   offer(part('loss'), stage === 'preview' && Boolean(attempt.preview.loss));
   form.elements.accept.checked = false;
-  part('message').textContent = withSpacedSizes(message);
+  part('message').replaceChildren(...withSpacedSizes(message).split('`').map(asTextOrCommand));
   part('message').className = { refused: 'bad', failed: 'bad', done: 'good' }[stage] ?? '';
   part('progress').hidden = stage !== 'running';
   part('holder').textContent = credentials()?.holder ? `Signed in as ${credentials().holder}` : '';
   part('sign-out').hidden = !credentials() || hasStarted;
-  part('close').textContent = hasStarted ? 'Close' : 'Cancel';
+  part('close').textContent = hasStarted || stage === 'needless' ? 'Close' : 'Cancel';
   part('next').textContent = stage === 'preview' ? 'Confirm' : 'Preview';
   part('next').hidden = hasStarted;
   // Not `disabled`, which would take the focus away.
@@ -124,7 +129,7 @@ async function preview() {
   show('waiting', 'Preparing the preview…');
   try {
     mine.preview = await send({ step: 'preview', action: mine.action });
-    if (attempt === mine) show('preview', mine.preview.message);
+    if (attempt === mine) show(mine.preview.state === 'done' ? 'needless' : 'preview', mine.preview.message);
   } catch (error) {
     if (attempt === mine) show('refused', error.message);
   }
@@ -185,8 +190,12 @@ form.addEventListener('submit', event => {
 form.addEventListener('input', event => event.target.closest('[data-for], [name=method]') && reset(attempt.target));
 // A key that is held down must not confirm the preview that it has asked for.
 form.addEventListener('keydown', event => event.repeat && event.key === 'Enter' && event.preventDefault());
-// The second click of a double click on Preview must not confirm.
-part('next').addEventListener('click', event => event.detail > 1 && event.preventDefault());
+// The second click of a double click must not confirm a preview, or hit the button that has taken the place of Confirm.
+form.addEventListener('click', event => {
+  if (event.detail < 2 || !event.target.closest('button')) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });
 
 part('sign-out').addEventListener('click', () => {
   forgetCredentials();

@@ -3,6 +3,7 @@
 'use strict';
 
 const REFRESH_MS = 2000, SILENCE_MS = 3500, LIMIT_MS = 10000;
+const MASTERS = 'dulse-masters';
 
 let heard = Date.now(), isAsking = false, isWanted = false;
 /// The URL that the page shows. After a change of order or filter, nothing waits.
@@ -50,6 +51,7 @@ async function refresh() {
     if (!answer.ok) throw new Error(text);
     const page = new DOMParser().parseFromString(text, 'text/html');
     document.title = page.title;
+    rememberMasters(page);
     for (const part of page.querySelectorAll('[data-live]')) {
       const shown = document.getElementById(part.id);
       if (shown?.querySelector('details[open]')) part.querySelector('details')?.setAttribute('open', '');
@@ -69,8 +71,24 @@ setInterval(() => {
   silence.hidden = Date.now() - heard < SILENCE_MS;
   // A count of seconds would make a screen reader repeat the alert.
   const text = `No response since ${new Date(heard).toLocaleTimeString()}: this page may be out of date`;
-  if (silence.textContent !== text) silence.textContent = text;
+  document.body.classList.toggle('stale', !silence.hidden);
+  if (silence.firstChild?.textContent !== text) silence.replaceChildren(text, ...otherMasters());
 }, 1000);
+
+/// Links to the other masters that this page, or an earlier one in this tab, has named.
+function otherMasters() {
+  const urls = JSON.parse(sessionStorage.getItem(MASTERS)) ?? [];
+  const link = url => Object.assign(document.createElement('a'), { href: url, textContent: new URL(url).host });
+  return urls.flatMap((url, index) => [index ? ', ' : '. Other masters: ', link(url)]);
+}
+
+function rememberMasters(page) {
+  const urls = [...page.querySelectorAll('a[data-master]')].map(link => link.href);
+  const others = urls.filter(url => new URL(url).host !== location.host);
+  if (urls.length) sessionStorage.setItem(MASTERS, JSON.stringify(others));
+}
+
+rememberMasters(document);
 
 setInterval(() => document.hidden || refresh(), REFRESH_MS);
 document.addEventListener('visibilitychange', () => document.hidden || refresh());

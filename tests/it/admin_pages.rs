@@ -7,6 +7,7 @@ mod drain;
 mod files;
 mod graphs;
 mod inventory;
-mod operator;
+pub mod operator;
+pub mod outages;
 mod overview;
 mod proxy;

@@ -45,7 +45,8 @@ pub(crate) async fn announce_result<T>(
     result
 }
 
-async fn announce(cluster: &Cluster, peers: &PeerClient, text: &str) {
+/// Records an event on every master.
+pub(crate) async fn announce(cluster: &Cluster, peers: &PeerClient, text: &str) {
     let text = &record(cluster, text);
     let others = cluster.log.other_masters().filter_map(|it| it.address.parse().ok());
     let calls = others.map(|master: ServerAddress| async move {

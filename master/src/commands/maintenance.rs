@@ -4,6 +4,7 @@ use dulse_master_core::{cluster::Cluster, topology::addresses::find_servers};
 use dulse_master_raft::cluster_state::Command;
 use dulse_shared::{
     id::ServerId,
+    net::pages::in_words,
     wire::{Code, Problem},
 };
 
@@ -36,8 +37,9 @@ pub(super) async fn set_maintenance(
     Ok(match secs {
         0 => format!("{address} is no longer in maintenance"),
         _ => format!(
-            "{address} is in maintenance for {secs} s: while it is down, its volumes are \
-             read-only and are not re-replicated"
+            "{address} is in maintenance for {}: while it is down, its volumes are \
+             read-only and are not re-replicated",
+            in_words(secs)
         ),
     })
 }

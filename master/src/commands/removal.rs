@@ -31,6 +31,7 @@ use dulse_shared::{
 };
 
 pub(crate) use self::drain::{cancel_drain, drain, drain_progress, preview_drain};
+pub(super) use self::drain::{is_running, master_step};
 use self::last_copy::check_no_last_copy;
 use super::response::{completed, unconfirmed};
 
@@ -258,6 +259,9 @@ pub(crate) async fn forget(
     let has_successor = cluster.read(|_, topology| is_replaced(topology, &servers));
     let successor = if has_successor { ", and its replacement stays in service" } else { "" };
     let mut summary = format!("removed {subject} from the cluster{successor}; {given_up}");
+    if let Some(step) = master_step(cluster, address) {
+        summary += &format!("; its {step}");
+    }
     if !recoverable.is_empty() {
         summary += &format!(
             "; other servers have files of {} that are not in service: see `dulse status`",

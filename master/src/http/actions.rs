@@ -11,10 +11,13 @@ use dulse_master_core::{
     cluster::forward::at_leader,
     http::{cluster::JsonBody, params::bad_request, render::JsonReply, state::HttpState},
 };
-use dulse_shared::wire::{Code, EventKind, Problem};
+use dulse_shared::wire::{Code, Problem};
 
 use super::admin_auth::{AdminCredential, unsigned};
-use crate::commands::actions::{ActionOutcome, ActionRequest, Step, perform};
+use crate::commands::{
+    actions::{ActionOutcome, ActionRequest, Step, perform},
+    announcement::announce,
+};
 
 /// The route on the leader's cluster port to which followers forward actions.
 pub(super) const LEADER_ROUTE: &str = "/leader/action";
@@ -51,7 +54,7 @@ pub(super) async fn act(
         tracing::info!("confirmed with {credential}: {}", request.action);
         // Events are public, so they do not name the key.
         let text = format!("an administrator confirmed: {}", request.action);
-        cluster.events.record_activity(EventKind::Action, "", text, cluster.wall_ms());
+        announce(cluster, &state.peers, &text).await;
     }
     Ok(Json(outcome))
 }

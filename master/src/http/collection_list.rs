@@ -34,7 +34,7 @@ struct CollectionView {
 
 impl CollectionView {
     fn volumes_link(&self) -> String {
-        format!("volumes?q={}", utf8_percent_encode(self.label(), NON_ALPHANUMERIC))
+        format!("volumes?q=collection={}", utf8_percent_encode(self.label(), NON_ALPHANUMERIC))
     }
 
     fn label(&self) -> &str {

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Uri;
 use dulse_master_core::{
-    cluster::boards::GatewayView, http::view::ClusterDetails, topology::host_of,
+    cluster::boards::GatewayView, health::remove_master, http::view::ClusterDetails,
+    topology::host_of,
 };
 use dulse_shared::net::table::{Column, Table};
 
@@ -95,6 +96,12 @@ impl Machine<'_> {
         server.state != ServerState::Alive
             || server.volumes_behind > 0
             || (!server.plan.is_empty() && self.plan().is_none())
+    }
+
+    /// The command that removes the master of a stopped machine that has no volume server left.
+    pub(super) fn master_removal(&self) -> Option<String> {
+        let is_retired = !self.is_up() && self.is_drained();
+        is_retired.then(|| Some(remove_master(&self.masters.first()?.report.address)))?
     }
 
     pub(super) fn is_drained(&self) -> bool {

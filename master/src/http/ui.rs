@@ -18,6 +18,7 @@ use dulse_master_core::{
         state::HttpState,
         view::{EventView, StatusView, VolumeView, all_volumes, event_views, status_view},
     },
+    topology::host_of,
 };
 use dulse_master_raft::finding::Finding;
 use dulse_shared::{
@@ -25,7 +26,7 @@ use dulse_shared::{
     net::{
         address::{DEFAULT_S3_PORT, ServerAddress},
         pages::{PageFrame, graphs, page},
-        table::{Column, Table},
+        table::{Column, FIELDS, Table},
     },
     protocol::status::{AttentionLevel, HealthState, StatusLine},
 };
@@ -222,18 +223,16 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
     for volume in &volumes {
         *states.entry(volume.state_words()).or_default() += 1;
     }
-    // Old links may sort by the column's former title.
-    let renamed = uri
-        .to_string()
-        .replace("sort=Copies", "sort=Replicas")
-        .replace("sort=-Copies", "sort=-Replicas");
-    let uri = renamed.parse().unwrap_or(uri);
     let table = Table::new(volumes, &VOLUME_COLUMNS, &uri, |volume| {
         let VolumeView { id, ttl, disk, .. } = volume;
         let collection = volume.collection_label();
         let state = volume.state_words();
         let servers = volume.servers.join(" ");
-        format!("{id} {collection} {state} {ttl} {disk} {servers}")
+        let mut fields = format!("collection={collection} state={}", volume.state);
+        for server in &volume.holders {
+            fields += &format!(" server={server} machine={}", host_of(server));
+        }
+        format!("{id} {collection} {state} {ttl} {disk} {servers}{FIELDS}{fields}")
     });
     page(VolumesPage { frame: frame("Volumes", &uri), table, states }.render())
 }

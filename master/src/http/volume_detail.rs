@@ -1,11 +1,12 @@
 //! One volume with its replicas and shards: the page `/ui/volumes/ID`, and `/cluster/volumes/ID` in JSON.
 
 use askama::Template;
-use axum::{extract::State, http::Uri};
+use axum::{extract::State, http::Uri, response::IntoResponse};
 use dulse_master_core::{
     coding::coding_status,
     health::absences::absent_servers,
     http::{
+        overview::{Span, spans},
         params::{Params, bad_request},
         render::Reply,
         state::HttpState,
@@ -47,6 +48,13 @@ struct VolumePage {
     frame: PageFrame,
     detail: VolumeDetail,
     now_secs: u64,
+}
+
+#[derive(Template)]
+#[template(path = "no_volume.html")]
+struct ProblemPage {
+    frame: PageFrame,
+    message: Vec<Span>,
 }
 
 impl ReplicaView {
@@ -106,7 +114,14 @@ fn replicas(config: &VolumeConfig, topology: &Topology) -> Vec<ReplicaView> {
 }
 
 pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
-    let detail = detail(&state, &uri)?;
+    let detail = match detail(&state, &uri) {
+        Ok(detail) => detail,
+        Err(problem) => {
+            let html =
+                ProblemPage { frame: frame("Volumes", &uri), message: spans(&problem.message) };
+            return Ok((problem.into_response().status(), page(html.render())?).into_response());
+        }
+    };
     let now_secs = state.cluster.clock.wall_secs();
     page(VolumePage { frame: frame("Volumes", &uri), detail, now_secs }.render())
 }

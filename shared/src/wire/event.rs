@@ -39,6 +39,8 @@ pub enum EventKind {
     MoveStarted,
     MoveEnded,
     VolumeFull,
+    /// A volume server has found or repaired corrupt needles.
+    Corruption,
     MasterJoined,
     MasterLeft,
     MasterReturned,
@@ -74,6 +76,7 @@ impl EventKind {
             Self::MoveStarted => "move started",
             Self::MoveEnded => "move ended",
             Self::VolumeFull => "volume full",
+            Self::Corruption => "corruption",
             Self::MasterJoined => "master joined",
             Self::MasterLeft => "master left",
             Self::MasterReturned => "master returned",

@@ -27,6 +27,12 @@ pub struct VolumeScrub {
     pub findings: Vec<ScrubFinding>,
     /// The number of further findings that are not listed in `findings`.
     pub more_findings: u64,
+    /// How many of the findings were repaired since.
+    #[serde(default)]
+    pub repaired: u64,
+    /// Whether the scrub has just ended, and other replicas may still repair its findings.
+    #[serde(default)]
+    pub is_repairing: bool,
 }
 
 /// A corrupt region of a volume file.

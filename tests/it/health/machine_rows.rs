@@ -1,11 +1,17 @@
 //! The cluster page has one row for each machine, whatever runs on it.
 
+use serde_json::json;
+
 use super::{
     LIMIT,
     machines::{Machines, host},
     page,
 };
 use crate::{
+    admin_pages::{
+        operator::{TOKEN, await_preview, complete, token_file},
+        outages::await_page,
+    },
     harness::{Server, eventually},
     http::get,
 };
@@ -65,4 +71,29 @@ fn volumes_in_trouble_come_first_and_machines_sort_by_rack() {
         let first_row = page.split_once("<tbody>")?.1.split_once("</tr>")?.0;
         first_row.contains(r#"class="bad""#).then_some(())
     });
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_every_step_of_retiring_a_machine_names_the_removal_of_its_master() {
+    let (_file, flag) = token_file(TOKEN);
+    let machines = Machines::new();
+    let mut servers = [0, 1, 2].map(|n| machines.peer(n).flag(&flag).spawn());
+    servers.iter_mut().for_each(|server| server.await_ready());
+    machines.await_healthy(3);
+    machines.upload(0, 1);
+    let removal = format!("dulse cluster masters remove {}:", host(2));
+    let [drain, forget] = ["drain", "forget"].map(|verb| json!({"do": verb, "server": host(2)}));
+    await_preview(&servers[0], &drain, &removal);
+    complete(&servers[0], &drain, "done");
+    for other in &servers[1..] {
+        await_page(other, "/ui/events", "an administrator confirmed: drain");
+    }
+    await_page(&servers[0], "/ui", ">3 S3 gateways");
+    servers[2].kill9();
+    await_preview(&servers[0], &forget, &removal);
+    assert!(complete(&servers[0], &forget, "done").contains(&removal));
+    await_page(&servers[0], "/ui", "although its volume servers have left");
+    await_page(&servers[0], "/ui", &format!("To remove its master: <code>{removal}"));
+    await_page(&servers[0], "/ui", ">2 S3 gateways");
 }

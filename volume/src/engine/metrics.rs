@@ -1,7 +1,7 @@
-//! Histograms of the write path.
+//! Measurements of the write path.
 
 use dulse_shared::net::metrics::{LATENCY_BUCKETS, Metrics};
-use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::metrics::{counter::Counter, histogram::Histogram};
 
 /// How long writes wait, how long syncs take and how much each one commits.
 #[derive(Clone, Debug)]
@@ -12,6 +12,8 @@ pub struct EngineMetrics {
     pub fsync_seconds: Histogram,
     /// The number of writes that one sync made durable.
     pub commit_batch_size: Histogram,
+    /// The records that were overwritten with an intact copy. Only heartbeats report it.
+    pub(crate) repaired_needles: Counter,
 }
 
 impl EngineMetrics {
@@ -20,6 +22,7 @@ impl EngineMetrics {
             queue_wait_seconds: Histogram::new(LATENCY_BUCKETS),
             fsync_seconds: Histogram::new(LATENCY_BUCKETS),
             commit_batch_size: Histogram::new([1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 256.0]),
+            repaired_needles: Counter::default(),
         };
         metrics.register(|registry| {
             let wait = "Time that a write is queued; a p99 above 0.1 s means a saturated disk";

@@ -128,7 +128,14 @@ mod tests {
             completed,
         };
         scrub.awaited = Some(AwaitedJob { completed_before });
-        let polled = VolumeScrub { job, completed_at_secs: 1, findings: Vec::new(), more_findings };
+        let polled = VolumeScrub {
+            job,
+            repaired: 0,
+            is_repairing: false,
+            completed_at_secs: 1,
+            findings: Vec::new(),
+            more_findings,
+        };
         scrub.is_final(&polled, BootTime::default())
     }
 

@@ -35,6 +35,8 @@ use crate::{
 
 /// The delay after a failed transfer.
 const PAUSE: Duration = Duration::from_secs(5);
+/// How often a transfer checks that it is still wanted.
+const WANTED_POLL: Duration = Duration::from_millis(200);
 /// The size of the length prefix before the snapshot header.
 const LEN_BYTES: usize = 4;
 
@@ -161,7 +163,12 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
             volume.note_arrived(bytes);
             note_received(&replicator.store, id, Some(bytes));
         };
-        receive_staged(&mut frames, &volume, &dat, snapshot.dat_len, &claim, note_arrived).await?;
+        let received =
+            receive_staged(&mut frames, &volume, &dat, snapshot.dat_len, &claim, note_arrived);
+        tokio::select! {
+            received = received => received?,
+            () = given_up(replicator, id) => return Ok(()),
+        }
         receive_staged(&mut frames, &volume, &idx, snapshot.idx_len, &claim, drop).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
         let store = replicator.store.clone();
@@ -178,6 +185,20 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
         drop(volume.dir().files().remove(&staged_path(&path)));
     }
     copied
+}
+
+/// Ends once the leader no longer wants a replica on this server. The transfer would otherwise use
+/// the repair rate, and keep a later copy of the volume from starting.
+async fn given_up(replicator: &Replicator, id: VolumeId) {
+    let store = &replicator.store;
+    let is_wanted = |volume: Arc<Volume>| {
+        let config = volume.config();
+        // A sealed epoch may be followed by a repair with the same target.
+        config.names(store.server()) || matches!(config.state, VolumeState::ReadOnly { .. })
+    };
+    while store.volume(id).is_some_and(is_wanted) {
+        tokio::time::sleep(WANTED_POLL).await;
+    }
 }
 
 /// Receives `len` bytes into the staged file of `path`, and syncs it.

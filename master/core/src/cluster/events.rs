@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use dulse_master_raft::raft::Leadership;
+use dulse_master_raft::{finding::named, raft::Leadership};
 use dulse_shared::{
     id::ServerId,
+    plural::counted,
     wire::{ClusterEvent, EventKind, Incarnation},
 };
 
@@ -27,6 +28,8 @@ pub(crate) struct Observer {
 struct SeenServer {
     incarnation: Incarnation,
     is_there: bool,
+    corrupt_needles: usize,
+    repaired_needles: u64,
 }
 
 impl Observer {
@@ -51,9 +54,15 @@ impl Observer {
             if !is_there && !is_gone {
                 continue; // Its first full report is on its way.
             }
-            let now = SeenServer { incarnation: server.incarnation, is_there };
+            let now = SeenServer {
+                incarnation: server.incarnation,
+                is_there,
+                corrupt_needles: server.corrupt.values().map(|replica| replica.count).sum(),
+                repaired_needles: server.repaired_needles,
+            };
             let before = self.servers.insert(server.id, now.clone());
             events.extend(server_event(before.as_ref(), &now, server));
+            events.extend(before.and_then(|before| corruption_event(&before, &now, server)));
         }
         events
     }
@@ -85,6 +94,24 @@ fn server_event(
     };
     let text = format!("volume server {} {what}", server.url);
     Some(event(kind, &server.url, text))
+}
+
+/// A needle may be repaired before any heartbeat has reported it as corrupt.
+fn corruption_event(
+    before: &SeenServer,
+    now: &SeenServer,
+    server: &VolumeServer,
+) -> Option<ClusterEvent> {
+    let repaired = now.repaired_needles.saturating_sub(before.repaired_needles);
+    let what = if repaired > 0 {
+        format!("repaired {} from other replicas", counted(repaired, "corrupt needle"))
+    } else if now.corrupt_needles > 0 && before.corrupt_needles == 0 {
+        let volumes = named(server.corrupt.keys().copied().collect());
+        format!("found {} in {volumes}", counted(now.corrupt_needles, "corrupt needle"))
+    } else {
+        return None;
+    };
+    Some(event(EventKind::Corruption, &server.url, format!("volume server {} {what}", server.url)))
 }
 
 fn absence(server: &VolumeServer) -> &'static str {

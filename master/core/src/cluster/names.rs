@@ -1,9 +1,27 @@
-//! Lets an operator name a machine by the address of its master or its gateway.
+//! Relates masters and gateways to their machines.
 
-use super::Cluster;
-use crate::topology::{addresses::servers_at, host_of};
+use super::{Cluster, boards::GatewayView};
+use crate::{
+    placement::has_left,
+    topology::{addresses::servers_at, host_of},
+};
 
 impl Cluster {
+    /// The gateways, without the stopped ones on machines whose volume servers have all left. Do not
+    /// call it inside [`Cluster::read`].
+    pub(crate) fn listed_gateways(&self) -> Vec<GatewayView> {
+        let mut gateways = self.gateways.views(self.clock.boot());
+        self.read(|state, topology| {
+            gateways.retain(|gateway| {
+                let servers = servers_at(topology, host_of(&gateway.status.address));
+                let is_retired =
+                    !servers.is_empty() && servers.iter().all(|it| has_left(state, topology, it));
+                gateway.status.is_alive || !is_retired
+            });
+        });
+        gateways
+    }
+
     /// Converts `name` to a form that [`servers_at`] accepts, by replacing a master's or a
     /// gateway's address with its host. Do not call it inside [`Cluster::read`].
     pub fn server_name<'a>(&self, name: &'a str) -> &'a str {

@@ -69,6 +69,7 @@ pub(crate) use assessment::Assessment;
 pub(crate) use assessment::assess;
 pub use assessor::Assessor;
 pub(crate) use assessor::{ASSESSMENT_ROUTE, ROUTINE_QUERY};
+pub use outages::remove_master;
 use report::Report;
 pub(crate) use report::{Health, finding_code};
 #[cfg(test)]

@@ -58,7 +58,17 @@ pub(super) fn examine(
     for (host, outage) in outages {
         let is_alone = outage.masters.len() + outage.servers.len() == 1;
         if is_alone || running.contains(host) || peers_beyond(host, masters).is_some() {
-            report.extend(outage.masters.iter().map(|address| master_gone(address, has_leader)));
+            let mut servers = topology.servers().filter(|it| host_of(&it.url) == host).peekable();
+            let is_retired =
+                servers.peek().is_some() && servers.all(|it| has_left(state, topology, it));
+            let finding = |address: &&str| {
+                if is_retired && has_leader {
+                    master_left(address)
+                } else {
+                    master_gone(address, has_leader)
+                }
+            };
+            report.extend(outage.masters.iter().map(finding));
             report.extend(outage.servers.iter().map(|server| server_gone(server, masters)));
         } else {
             report.extend(machine_gone(host, &outage, has_leader));
@@ -99,9 +109,27 @@ fn master_gone(address: &str, has_leader: bool) -> Finding {
     let mut sentence =
         format!("master {address} is unreachable, so stop no other master: start it again");
     if has_leader {
-        sentence += ". If its directory is lost, start it empty at the same address";
+        sentence += &format!(
+            ". If its directory is lost, start it empty at the same address. To do without it, run `{}`",
+            remove_master(address)
+        );
     }
     Finding::new(FindingCode::MasterGone, sentence)
+}
+
+/// The finding for a master whose machine's volume servers have all left the cluster.
+fn master_left(address: &str) -> Finding {
+    let command = remove_master(address);
+    let sentence = format!(
+        "master {address} is unreachable, but still a member although its volume servers have left, \
+         so stop no other master: run `{command}`, or start it again"
+    );
+    Finding::new(FindingCode::MasterGone, sentence).with_commands([command])
+}
+
+/// The command that removes a master.
+pub fn remove_master(address: &str) -> String {
+    format!("dulse cluster masters remove {}", shell_word(address))
 }
 
 /// The finding for a server that is down, on a machine where others may still be running.

@@ -247,7 +247,7 @@ impl ClusterDetails {
             erasure_coding: assessment.erasure_coding.clone(),
             tolerance: assessment.tolerance,
             disk_usage: DiskUsageView::of(&state.cluster),
-            gateways: state.cluster.gateways.views(state.cluster.clock.boot()),
+            gateways: state.cluster.listed_gateways(),
             versions: processes::list(&state.cluster),
         }
     }
@@ -292,7 +292,7 @@ fn maintenance_of(replicated: &ClusterState, server: ServerId, now_secs: u64) ->
     let until_secs = replicated.awaited.get(&server).copied().unwrap_or(0);
     match until_secs.saturating_sub(now_secs) {
         0 => String::new(),
-        secs => format!("in maintenance for another {secs} s"),
+        secs => format!("in maintenance for another {}", in_words(secs)),
     }
 }
 

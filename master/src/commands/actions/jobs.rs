@@ -36,6 +36,11 @@ pub(super) trait Job: DeserializeOwned + Send {
     fn job(&self) -> &VolumeJob;
     fn failure(&self) -> Option<String>;
     fn summary(completed: &[Self]) -> String;
+
+    /// Whether the completed job's outcome may still change.
+    fn is_settling(&self) -> bool {
+        false
+    }
 }
 
 impl Job for VolumeScrub {
@@ -47,15 +52,27 @@ impl Job for VolumeScrub {
 
     fn failure(&self) -> Option<String> {
         let reason = &self.findings.first()?.reason;
-        let count = counted(self.findings.len() as u64 + self.more_findings, "corrupt record");
+        let left = corrupt_records(self).checked_sub(self.repaired).filter(|left| *left > 0)?;
+        let count = counted(left, "corrupt record");
         Some(format!("{count} ({reason}); `dulse volume scrub` lists what was not repaired"))
     }
 
     fn summary(completed: &[Self]) -> String {
         let read = ByteSize(completed.iter().map(|scrub| scrub.job.total_bytes).sum());
-        let corrupt = completed.iter().filter(|scrub| !scrub.findings.is_empty()).count();
-        format!("{} scrubbed, {read} read, {corrupt} corrupt", counted(completed.len(), "replica"))
+        let corrupt: u64 = completed.iter().map(corrupt_records).sum();
+        let replicas = counted(completed.len(), "replica");
+        let summary = format!("{replicas} scrubbed, {read} read, {corrupt} corrupt");
+        let repaired: u64 = completed.iter().map(|scrub| scrub.repaired).sum();
+        if corrupt == 0 { summary } else { format!("{summary}, {repaired} repaired") }
     }
+
+    fn is_settling(&self) -> bool {
+        self.is_repairing
+    }
+}
+
+fn corrupt_records(scrub: &VolumeScrub) -> u64 {
+    scrub.findings.len() as u64 + scrub.more_findings
 }
 
 impl Job for VolumeVacuum {
@@ -133,12 +150,13 @@ pub(super) fn check_threshold(threshold: f64) -> Result<(), Problem> {
     Err(Problem::new(Code::BadRequest, message))
 }
 
+/// The preview is done if there is nothing to confirm.
 #[expect(clippy::cast_precision_loss, reason = "a ratio")]
 pub(super) fn preview_vacuum(
     cluster: &Cluster,
     volume: Option<VolumeId>,
     threshold: f64,
-) -> Result<String, Problem> {
+) -> Result<ActionOutcome, Problem> {
     check_threshold(threshold)?;
     let Targets { mut replicas, skipped, .. } = targets(cluster, volume)?;
     replicas.retain(|report| {
@@ -147,7 +165,7 @@ pub(super) fn preview_vacuum(
     });
     if replicas.is_empty() {
         let summary = "No volume that can be compacted has more garbage than this threshold.";
-        return Ok(with_lines(summary.to_owned(), &skipped));
+        return Ok(ActionOutcome::new(State::Done, with_lines(summary.to_owned(), &skipped)));
     }
     let ids: BTreeSet<VolumeId> = replicas.iter().map(|report| report.id).collect();
     let summary = format!(
@@ -155,7 +173,7 @@ pub(super) fn preview_vacuum(
         named(ids.into_iter().collect()),
         ByteSize(replicas.iter().map(|report| report.garbage_bytes).sum())
     );
-    Ok(with_lines(summary, &skipped))
+    Ok(ActionOutcome::new(State::Preview, with_lines(summary, &skipped)))
 }
 
 pub(super) fn preview_scrub(
@@ -218,6 +236,9 @@ pub(super) async fn progress<J: Job>(
         for report in reports {
             let &VolumeJob { volume, phase, done_bytes, total_bytes, .. } = report.job();
             match jobs.completed.get(&volume) {
+                Some(before) if report.job().completed > *before && report.is_settling() => {
+                    running += 1
+                }
                 Some(before) if report.job().completed > *before => {
                     let failure = report.failure();
                     failures

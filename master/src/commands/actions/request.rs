@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use dulse_shared::{
     id::{Fid, ServerId, VolumeId},
+    net::pages::in_words,
     wire::{CopiesChanged, ErasureCode},
 };
 use serde::{Deserialize, Serialize};
@@ -76,7 +77,9 @@ impl fmt::Display for Action {
         match self {
             Self::Drain { server } => write!(f, "drain {server}"),
             Self::CancelDrain { server } => write!(f, "cancel the drain of {server}"),
-            Self::Maintenance { server, secs } => write!(f, "maintenance of {server} for {secs} s"),
+            Self::Maintenance { server, secs } => {
+                write!(f, "maintenance of {server} for {}", in_words(*secs))
+            }
             Self::Forget { server } => write!(f, "forget {server}"),
             Self::Balance {} => f.write_str("balance the volume servers"),
             Self::Vacuum { volume: Some(id), .. } => write!(f, "vacuum volume {id}"),

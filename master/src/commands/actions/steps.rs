@@ -38,14 +38,18 @@ async fn preview(cluster: &Cluster, action: &Action) -> Result<ActionOutcome, Pr
     let message = match action {
         Action::Drain { server } => removal::preview_drain(cluster, server)?,
         Action::CancelDrain { server } if is_draining(cluster, server)? => {
-            format!("{server} will get new volumes again. Replicas that have moved stay moved.")
+            let when =
+                if removal::is_running(cluster, server) { "" } else { " once it is started" };
+            format!(
+                "{server} will get new volumes again{when}. Replicas that have moved stay moved."
+            )
         }
         Action::CancelDrain { server } => format!("{server} is not being drained."),
         Action::Maintenance { server, secs } => preview_maintenance(cluster, server, *secs)?,
         Action::Forget { server } => return preview_forget(cluster, server),
         Action::Balance {} => moves::balance(cluster, true).await?.done,
         Action::Vacuum { volume, garbage_threshold } => {
-            jobs::preview_vacuum(cluster, *volume, *garbage_threshold)?
+            return jobs::preview_vacuum(cluster, *volume, *garbage_threshold);
         }
         Action::Scrub { volume } => jobs::preview_scrub(cluster, *volume)?,
         Action::Encode { volume, code } => encoding::preview(cluster, *volume, *code)?,
@@ -72,7 +76,10 @@ fn preview_maintenance(cluster: &Cluster, server: &str, secs: u64) -> Result<Str
 fn preview_forget(cluster: &Cluster, server: &str) -> Result<ActionOutcome, Problem> {
     let removal::ForgetPlan { subject, warning: loss, .. } = removal::plan_forget(cluster, server)?;
     let harmless = || format!("This removes {subject} from the cluster. No volume will be lost.");
-    let message = loss.clone().unwrap_or_else(harmless);
+    let mut message = loss.clone().unwrap_or_else(harmless);
+    if let Some(step) = removal::master_step(cluster, server) {
+        message += &format!("\nIts {step}.");
+    }
     Ok(ActionOutcome { loss, ..ActionOutcome::new(State::Preview, message) })
 }
 

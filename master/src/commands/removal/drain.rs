@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use dulse_master_core::{
     cluster::Cluster,
     coding::needs_narrower_code,
-    health::{drains::left_behind, repairs::with_figures},
+    health::{drains::left_behind, remove_master, repairs::with_figures},
     placement::{has_left, is_forgotten},
     plan::disk_types::Patience,
     topology::{
         Topology,
-        addresses::find_servers,
+        addresses::{find_servers, servers_at},
         corruption::{has_unlisted_needles, named_files},
+        host_of,
         replicas::has_current_replica,
     },
     volume_layout::former_replicas::{
@@ -81,7 +82,32 @@ pub(crate) async fn cancel_drain(
     let address = cluster.server_name(address);
     let servers = cluster.read(|state, topology| to_keep(state, topology, address))?;
     set_leaving(cluster, &servers, false).await?;
-    Ok(completed(format!("drain cancelled: {address} accepts new volumes again")))
+    let effect = if is_running(cluster, address) {
+        "accepts new volumes again"
+    } else {
+        "is not running, and accepts new volumes once it is started"
+    };
+    Ok(completed(format!("drain cancelled: {address} {effect}")))
+}
+
+pub(in crate::commands) fn is_running(cluster: &Cluster, address: &str) -> bool {
+    cluster.read(|_, topology| servers_at(topology, address).iter().any(|server| server.is_alive))
+}
+
+/// Says how to remove a master of the machine whose last volume servers `address` names.
+pub(in crate::commands) fn master_step(cluster: &Cluster, address: &str) -> Option<String> {
+    let host = cluster.read(|state, topology| {
+        let named = servers_at(topology, address);
+        let host = host_of(&named.first()?.url);
+        let mut staying =
+            servers_at(topology, host).into_iter().filter(|it| !has_left(state, topology, it));
+        staying.all(|it| named.iter().any(|named| named.id == it.id)).then(|| host.to_owned())
+    })?;
+    let masters = cluster.log.masters();
+    let (own, others): (Vec<_>, Vec<_>) =
+        masters.iter().partition(|it| host_of(&it.address) == host);
+    let master = &own.first().filter(|_| !others.is_empty())?.address;
+    Some(format!("master stays a member until you run `{}`", remove_master(master)))
 }
 
 async fn set_leaving(
@@ -308,6 +334,7 @@ pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, 
     if is_narrowing(cluster, &servers) {
         lines.push("Erasure-coded volumes will get a narrower code, or be decoded.".to_owned());
     }
+    lines.extend(master_step(cluster, address).map(|step| format!("Its {step}.")));
     Ok(lines.join("\n"))
 }
 

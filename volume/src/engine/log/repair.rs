@@ -102,7 +102,9 @@ pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> 
             log.replica.step(Event::DiskFailed, &mut Vec::new());
         })?;
     }
-    Ok(bad_record(volume, bad.key).is_none())
+    let is_repaired = bad_record(volume, bad.key).is_none();
+    volume.shared.metrics.repaired_needles.inc_by(is_repaired.into());
+    Ok(is_repaired)
 }
 
 /// Makes `copy` readable in place of the local record `found`.

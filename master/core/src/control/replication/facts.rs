@@ -201,8 +201,8 @@ fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
     })
 }
 
-/// An unreachable member that is in a maintenance period, so that its replica is not replaced, and the
-/// end of that period. This does not apply to stubs: copying one is cheaper than refusing deletes
+/// A member in a maintenance period that is unreachable or about to rejoin, so that its replica is not
+/// replaced, and the end of that period. This does not apply to stubs: copying one is cheaper than refusing deletes
 /// until the server returns.
 pub(crate) fn awaited_member(
     config: &VolumeConfig,
@@ -215,7 +215,14 @@ pub(crate) fn awaited_member(
     }
     config.holders().find_map(|Member { server, .. }| {
         let until_secs = *state.awaited.get(&server)?;
-        let is_away = topology.server(server).is_none_or(|server| !server.is_alive);
+        let is_rejoining = |known: &VolumeServer| {
+            !config.members.contains(&Member { server, run: known.incarnation })
+                && has_healthy_replica(known, config.id)
+                && !known.is_stale(config)
+                && !state.is_leaving(config.id, server)
+        };
+        let is_away =
+            topology.server(server).is_none_or(|known| !known.is_alive || is_rejoining(known));
         (is_away && now_secs < until_secs).then_some((server, until_secs))
     })
 }

@@ -8,6 +8,7 @@ use dulse_shared::wire::{VolumeConfig, VolumeReport};
 use serde::Serialize;
 
 use crate::{
+    cluster::activity::has_leaving_member,
     health::{disks, moves},
     http::{css, state::HttpState},
     topology::Topology,
@@ -26,6 +27,9 @@ pub struct VolumeView {
     pub disk: String,
     pub state: &'static str,
     pub reason: String,
+    /// Whether a replica is due to move, while the volume keeps its own state.
+    #[serde(skip)]
+    pub has_pending_move: bool,
     /// The CSS class that sets the colour of the volume's state.
     #[serde(skip)]
     pub css_class: &'static str,
@@ -44,6 +48,9 @@ pub struct VolumeView {
     pub live_bytes: u64,
     pub garbage_bytes: u64,
     pub servers: Vec<String>,
+    /// The members, and those of the last writable epoch, which may have died since.
+    #[serde(skip)]
+    pub holders: Vec<String>,
 }
 
 impl VolumeView {
@@ -125,6 +132,7 @@ pub fn volume_view(
         disk: config.disk.0.clone(),
         state,
         reason,
+        has_pending_move: state != moves::STATE_WORD && has_leaving_member(replicated, config),
         css_class,
         copies: topology.reports_of(config).count(),
         wanted_copies: match config.coding {
@@ -138,6 +146,7 @@ pub fn volume_view(
         live_bytes: report.map_or(0, |report| report.live_bytes),
         garbage_bytes: report.map_or(0, |report| report.garbage_bytes),
         servers: config.members.iter().map(|member| topology.name_of(member.server)).collect(),
+        holders: config.holders().map(|holder| topology.name_of(holder.server)).collect(),
     }
 }
 
