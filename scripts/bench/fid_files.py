@@ -167,7 +167,8 @@ def vacuum(scratch: Path, scale: float) -> None:
     for files, size in ((int(5_000 * scale), 128 << 10), (int(50_000 * scale), 4 << 10)):
         rounds = [[vacuum_seconds(scratch, keep, files, size) for keep in ("0", "3d")] for _ in range(3)]
         plain, saving = map(statistics.median, zip(*rounds, strict=True))
-        say(f"vacuum of {files} files of {size} bytes: {plain:.2f} s, saving {saving:.2f} s, ratio {saving / plain:.2f}")
+        times = f"{plain:.2f} s, saving {saving:.2f} s, ratio {saving / plain:.2f}"
+        say(f"vacuum of {files} files of {size} bytes: {times}")
 
 
 def main() -> None:

@@ -111,6 +111,7 @@ BENCHMARKS_REPORTED = (
     "erasure",
     "fid-files",
     "first-run",
+    "jobs",
     "memory-limit",
     "peers",
     "repair-rate --drain",

@@ -162,6 +162,7 @@ GROUPS = {
     "Benchmarks against other stores": {
         "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),
         "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
+        "jobs": Check("bench/peers/jobs.py", DOWNLOAD, f"{WITH_MINIO} aws vips /usr/share/backgrounds/mate"),
         "peers": Check(
             "bench/peers/peers.py",
             Small(

@@ -90,7 +90,7 @@ class RealFiles:
 
     def put(self, _seconds: float) -> Round:
         before_bytes = allocated_bytes(self.store)
-        upload = self._put_object if self.store.s3 else self._submit
+        upload = self._put_object if self.store.s3 else submit
         with self._connected(self.store.master) as connection:
             meter, latencies, self.targets = Meter(self.store), [], []
             for name, content in self.files:
@@ -117,17 +117,18 @@ class RealFiles:
     def _finish(self, meter: Meter, latencies: list[float]) -> Round:
         return replace(meter.finish_serial(latencies, 0), payload_bytes=sum(len(data) for _, data in self.files))
 
-    def _submit(self, connection: http.client.HTTPConnection, name: str, content: bytes) -> str:
-        disposition = f'Content-Disposition: form-data; name="file"; filename="{name}"'
-        head = f"--{BOUNDARY}\r\n{disposition}\r\nContent-Type: {_content_type(name)}\r\n\r\n"
-        form = head.encode() + content + f"\r\n--{BOUNDARY}--\r\n".encode()
-        stored = _exchange(connection, "POST", "submit", form, f"multipart/form-data; boundary={BOUNDARY}")
-        return str(json.loads(stored)["fid"])
-
     def _put_object(self, connection: http.client.HTTPConnection, name: str, content: bytes) -> str:
         s3, paths = self.store.client(), [f"{BUCKET}/{secrets.token_hex(4)}/{name}"]
         _exchange(connection, "PUT", next(s3.links("PUT", paths)), content, _content_type(name))
         return str(next(s3.links("GET", paths)))
+
+
+def submit(connection: http.client.HTTPConnection, name: str, content: bytes) -> str:
+    disposition = f'Content-Disposition: form-data; name="file"; filename="{name}"'
+    head = f"--{BOUNDARY}\r\n{disposition}\r\nContent-Type: {_content_type(name)}\r\n\r\n"
+    form = head.encode() + content + f"\r\n--{BOUNDARY}--\r\n".encode()
+    stored = _exchange(connection, "POST", "submit", form, f"multipart/form-data; boundary={BOUNDARY}")
+    return str(json.loads(stored)["fid"])
 
 
 def _content_type(name: str) -> str:

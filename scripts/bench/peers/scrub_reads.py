@@ -11,7 +11,6 @@ from store import BUCKET, Store
 from s3_sample import call
 
 SCRUB_CASE = Case("scrub", 1, "scrub", 16 * MIB)
-# Few, because a scrub has its default rate limit.
 OBJECTS = 4
 
 
