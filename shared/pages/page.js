@@ -8,6 +8,8 @@ const MASTERS = 'dulse-masters';
 let heard = Date.now(), isAsking = false, isWanted = false;
 /// The URL that the page shows. After a change of order or filter, nothing waits.
 let shownUrl = location.href;
+/// The URLs of the masters that this page, or an earlier one in this tab, has named.
+let masters = [];
 
 /// Whether somebody selects text there, or is at a link by the keyboard. How the cluster is never waits.
 function isBusy(part) {
@@ -75,17 +77,19 @@ setInterval(() => {
   if (silence.firstChild?.textContent !== text) silence.replaceChildren(text, ...otherMasters());
 }, 1000);
 
-/// Links to the other masters that this page, or an earlier one in this tab, has named.
 function otherMasters() {
-  const urls = JSON.parse(sessionStorage.getItem(MASTERS)) ?? [];
+  const others = masters.filter(url => new URL(url).host !== location.host);
   const link = url => Object.assign(document.createElement('a'), { href: url, textContent: new URL(url).host });
-  return urls.flatMap((url, index) => [index ? ', ' : '. Other masters: ', link(url)]);
+  return others.flatMap((url, index) => [index ? ', ' : '. Other masters: ', link(url)]);
 }
 
 function rememberMasters(page) {
   const urls = [...page.querySelectorAll('a[data-master]')].map(link => link.href);
-  const others = urls.filter(url => new URL(url).host !== location.host);
-  if (urls.length) sessionStorage.setItem(MASTERS, JSON.stringify(others));
+  if (urls.length) masters = urls;
+  try {
+    if (urls.length) sessionStorage.setItem(MASTERS, JSON.stringify(urls));
+    else masters = JSON.parse(sessionStorage.getItem(MASTERS)) ?? [];
+  } catch { /* A browser that blocks cookies has no storage, and the page must refresh all the same. */ }
 }
 
 rememberMasters(document);

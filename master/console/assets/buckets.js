@@ -66,7 +66,8 @@ function addBucket(view, entry) {
     row.remove();
   });
   const created = dateOf(textOf(entry, 'CreationDate'));
-  const row = addRow(view.querySelector('tbody'), [name, '…', '…', '', created], [settings, emptyButton(view, bucket), remove]);
+  const buttons = [settings, emptyButton(view, bucket), remove];
+  const row = addRow(view.querySelector('tbody'), [name, '…', '…', '', created], buttons);
   return { bucket, accessCell: row.cells[1], sizeCell: row.cells[2], quotaCell: row.cells[3] };
 }
 

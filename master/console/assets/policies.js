@@ -52,8 +52,9 @@ const patternOf = prefix => prefix.replace(/[*?$]/g, character => '${' + charact
 
 /// A prefix as people type it, such as `/photos/*` or `s3://bucket/photos/`, as the start of keys.
 export function tidyPrefix(text, bucket) {
-  const prefix = text.trimStart().replace(`s3://${bucket}/`, '').replace(/^\/+/, '');
-  return prefix.replace(/\*+$/, '');
+  const path = text.trimStart(), url = `s3://${bucket}/`;
+  const prefix = `${path}/`.startsWith(url) ? path.slice(url.length) : path;
+  return prefix.replace(/^\/+|\*+$/g, '');
 }
 
 /// A bucket as people type it, such as `s3://Photos/`.

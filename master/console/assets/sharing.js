@@ -11,6 +11,8 @@ const UNITS = { day: 86_400, hour: 3600, minute: 60 };
 /// The limit of SigV4.
 const MAX_SECS = 7 * UNITS.day;
 const DEFAULT_SECS = UNITS.day;
+/// Browsers open six connections to a host, and a request's timeout runs while it waits for one.
+const CONCURRENT_CHECKS = 6;
 
 /// When the credentials expire, in milliseconds. Infinity if they do not, or if that is unknown.
 async function credentialsExpiry() {
@@ -63,8 +65,12 @@ async function copy(field) {
 }
 
 /// A URL is signed in this tab, so only a request shows whether it works.
-async function checkReadable(object) {
-  await headObject(object).catch(error => { throw new Error(`Cannot share ${object.key}. ${error.message}`); });
+async function checkReadable(objects) {
+  const check = object =>
+    headObject(object).catch(error => { throw new Error(`Cannot share ${object.key}. ${error.message}`); });
+  for (let start = 0; start < objects.length; start += CONCURRENT_CHECKS) {
+    await Promise.all(objects.slice(start, start + CONCURRENT_CHECKS).map(check));
+  }
 }
 
 /// Asks for a lifetime, and then shows and copies the URLs, one per line.
@@ -88,8 +94,8 @@ export async function share(objects) {
   });
   onSubmit(form, async () => {
     result.replaceChildren();
+    await checkReadable(objects);
     const seconds = chosenSeconds(form.elements, expiry);
-    await Promise.all(objects.map(checkReadable));
     const end = describeEnd(seconds);
     const value = objects.map(object => viewUrl(object, seconds)).join('\n');
     const urls = element('textarea', { value, rows: 5, readOnly: true, ariaLabel: 'Presigned URLs' });

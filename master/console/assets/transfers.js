@@ -22,9 +22,9 @@ export function progressRow(name, initialState, cancel) {
 }
 
 /// It stays until it is dismissed. `retry` is absent if another attempt would fail too.
-export function failureRow(name, text, retry, label = 'Retry') {
+export function failureRow(name, text, retry) {
   const buttons = [button('Dismiss', () => row.remove())];
-  if (retry) buttons.unshift(button(label, () => { row.remove(); retry(); }));
+  if (retry) buttons.unshift(button('Retry', () => { row.remove(); retry(); }));
   const row = rowOf(name, element('span', { className: 'file-detail bad', role: 'alert' }, text), ...buttons);
   return row;
 }
@@ -39,16 +39,16 @@ export class Failures {
   }
 
   add(name, text, item) {
-    const earlier = this.#byText.get(text);
-    const isShown = earlier?.row.isConnected;
-    const items = isShown ? earlier.items : [];
+    const { row, items } = this.#byText.get(text) ?? {};
+    if (!row?.isConnected) return this.#addRow(name, text, [item]);
     items.push(item);
-    const retry = () => this.retry(items);
-    const row = isShown
-      ? failureRow(`${items.length} of ${this.total} files`, text, retry, 'Retry all')
-      : failureRow(name, text, retry);
-    if (isShown) earlier.row.replaceWith(row);
-    else this.list.append(row);
+    // A new row would lose a click or the focus, and a screen reader would repeat its alert for every file.
+    row.querySelector('.file-name').textContent = `${items.length} of ${this.total} files`;
+    row.querySelector('button').textContent = 'Retry all';
+  }
+
+  #addRow(name, text, items) {
+    const row = this.list.appendChild(failureRow(name, text, () => this.retry(items)));
     this.#byText.set(text, { row, items });
   }
 }
