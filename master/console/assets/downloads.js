@@ -17,8 +17,9 @@ function urlOf(object, query, seconds) {
 }
 
 /// A URL at which a browser shows the object. It would take text without a charset for Windows-1252.
-export function viewUrl(object, seconds) {
-  const type = typeByName(object.key) === 'text/plain' ? 'text/plain; charset=utf-8' : null;
+export function viewUrl(object, seconds, storedType) {
+  const charset = storedType?.match(/;\s*charset="?([\w-]+)/i)?.[1] ?? 'utf-8';
+  const type = typeByName(object.key) === 'text/plain' ? `text/plain; charset=${charset}` : null;
   return urlOf(object, { 'response-content-type': type }, seconds);
 }
 

@@ -3,7 +3,7 @@
 import { count, dateOf, element, onSubmit, openDialog, say, statusLine } from './dom.js';
 import { viewUrl } from './downloads.js';
 import { listKeys } from './iam.js';
-import { checkPath, headObject, pathOf } from './s3.js';
+import { checkPath, headObject, isDenied, pathOf, send } from './s3.js';
 import { accessKey, session } from './signing.js';
 
 /// In seconds, from the largest to the smallest.
@@ -64,13 +64,23 @@ async function copy(field) {
   }
 }
 
-/// A URL is signed in this tab, so only a request shows whether it works.
+/// A refused HEAD has no body, so only a GET tells a deleted key from a missing permission.
+async function causeOf(error, object) {
+  if (!isDenied(error)) return error;
+  const query = { versionId: object.versionId };
+  return send('GET', pathOf(object), query, { headers: { Range: 'bytes=0-0' } }).then(() => error, cause => cause);
+}
+
+/// A URL is signed in this tab, so only a request shows whether it works. Returns the content types.
 async function checkReadable(objects) {
-  const check = object =>
-    headObject(object).catch(error => { throw new Error(`Cannot share ${object.key}. ${error.message}`); });
+  const check = object => headObject(object).then(headers => headers.get('content-type'), async error => {
+    throw new Error(`Cannot share ${object.key}. ${(await causeOf(error, object)).message}`);
+  });
+  const types = [];
   for (let start = 0; start < objects.length; start += CONCURRENT_CHECKS) {
-    await Promise.all(objects.slice(start, start + CONCURRENT_CHECKS).map(check));
+    types.push(...await Promise.all(objects.slice(start, start + CONCURRENT_CHECKS).map(check)));
   }
+  return types;
 }
 
 /// Asks for a lifetime, and then shows and copies the URLs, one per line.
@@ -94,10 +104,10 @@ export async function share(objects) {
   });
   onSubmit(form, async () => {
     result.replaceChildren();
-    await checkReadable(objects);
+    const types = await checkReadable(objects);
     const seconds = chosenSeconds(form.elements, expiry);
     const end = describeEnd(seconds);
-    const value = objects.map(object => viewUrl(object, seconds)).join('\n');
+    const value = objects.map((object, index) => viewUrl(object, seconds, types[index])).join('\n');
     const urls = element('textarea', { value, rows: 5, readOnly: true, ariaLabel: 'Presigned URLs' });
     result.append(urls, end);
     return copy(urls);
