@@ -27,7 +27,8 @@ return (focused.ariaLabel || focused.title || (focused.labels?.[0] ?? focused).t
 
 
 @functools.cache
-def _axe_source() -> str:
+def axe_source() -> str:
+    """The first call may download it."""
     prefix = Path(os.environ["CHECK_CACHE"], f"axe-core-{AXE_VERSION}")
     script = prefix / "node_modules/axe-core/axe.min.js"
     if not script.exists():
@@ -40,7 +41,7 @@ def _axe_source() -> str:
 def audit(browser: Browser, view: str) -> None:
     """Fails if axe-core finds a violation in what the browser shows."""
     if not browser.run("return 'axe' in window"):
-        browser.run(_axe_source())
+        browser.run(axe_source())
     if violations := browser.run(AUDIT):
         raise ScriptError(f"{view}: axe-core finds {'; '.join(violations)}")
 
@@ -53,6 +54,9 @@ class Keyboard:
         """Sends the keys to whatever has the focus."""
         actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
         self.browser._ask("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
+
+    def paste(self) -> None:
+        self.browser._command("Input.dispatchKeyEvent", type="keyDown", commands=["paste"])
 
     def focused(self) -> str:
         """The label of the focused control, `#` and the id of a container, or nothing if the focus is lost."""

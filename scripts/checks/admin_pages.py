@@ -1,19 +1,24 @@
 """Takes every action of the admin pages in Chromium, in light and dark.
 
-    scripts/check admin-pages [--scheme light|dark]... [--pictures DIR]
+    scripts/check admin-pages [--flow actions|disks]... [--scheme light|dark]... [--pictures DIR]
 
 The browser reaches a follower through a reverse proxy that replaces Host, and serves it under a path. It uses the admin
 token in light, and the root key of a separate gateway in dark. A server is drained by keyboard, and forgotten. Without
 a credential, from another origin, or without a confirmation, nothing may change. Names that contain HTML must stay
-text, and each page must fit a phone and pass axe-core. Every tab must show a risk. Exit 1 on a violation.
+text, and each page must fit a phone and pass axe-core. Every tab must show a risk, and the page of a master that
+was killed must say so.
 
-Needs chromium, chromedriver and npm.
+The flow `disks` gives each server a file system of its own. It compares the free space on the page with theirs,
+balances two of unequal size, and backs up beside the data and onto another one. Exit 1 on a violation.
+
+Needs chromium, chromedriver, npm and iproute2, and root or user namespaces.
 """
 
 import argparse
 import contextlib
 import json
 import os
+import re
 import tempfile
 import threading
 import urllib.parse
@@ -21,25 +26,27 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from accessibility import ESCAPE, Keyboard, audit
+import admin_disks
+from accessibility import ESCAPE, axe_source
+from admin_operator import LIMIT_S, MARKUP, Operator, require
 
 from browser import Browser
 from cluster import Cluster
 from dulse_process import Dulse
 from entry import run_check
-from process import ScriptError
+from isolation import isolate
 from s3_server import ACCESS_KEY, SECRET_KEY
 from servers import get_json, request, say
 
 TOKEN = "the-admin-token-of-this-check"
-MARKUP = "<img src=x id=injected>"
-LIMIT_S = 120
 PROXY_PATH = "/storage/dulse"
 OTHER_TABS = ("fids", "s3", "volumes", "collections", "events", "servers")
 SHOWN_FIELDS = """
 const fields = [...document.querySelectorAll('#action input:not([type=radio])')];
 return fields.filter(field => field.checkVisibility()).map(field => field.name);
 """
+UNKNOWN_VOLUME = "999"
+FILTER = "return getComputedStyle(document.querySelector('main')).filter"
 FORGERY = """
 const [url, body, token] = arguments;
 return Promise.allSettled([
@@ -47,11 +54,6 @@ return Promise.allSettled([
   fetch(url, { method: 'POST', body, headers: { Authorization: `Bearer ${token}` } }),
 ]).then(results => results.map(result => result.status));
 """
-
-
-def require(condition: object, what: str) -> None:
-    if not condition:
-        raise ScriptError(f"violated: {what}")
 
 
 @contextlib.contextmanager
@@ -110,62 +112,6 @@ def running_cluster(directory: Path) -> Iterator[Cluster]:
         cluster.kill_all()
 
 
-class Operator:
-    """Uses the pages under one URL."""
-
-    def __init__(self, browser: Browser, origin: str, scheme: str, pictures: Path | None) -> None:
-        self.browser, self.origin, self.scheme, self.pictures = browser, origin, scheme, pictures
-        self.keyboard = Keyboard(browser)
-
-    def examine(self, view: str) -> None:
-        for width in (380, 1280):
-            self.browser.look(width, 800, self.scheme == "dark")
-            fits = "return document.documentElement.scrollWidth <= innerWidth"
-            self.browser.wait(f"{view} fits {width} px", fits)
-            audit(self.browser, f"{view} at {width} px")
-
-    def visit(self, path: str) -> None:
-        self.browser.open(self.origin + path)
-        self.examine(path)
-        require(MARKUP in self.text("main"), f"{path} shows a name as text")
-        require(not self.browser.run("return document.getElementById('injected')"), f"no name is markup on {path}")
-
-    def text(self, selector: str) -> str:
-        return str(self.browser.run("return document.querySelector(arguments[0]).textContent", selector))
-
-    def picture(self, name: str) -> None:
-        if self.pictures:
-            self.browser.screenshot(self.pictures / f"{name}-{self.scheme}.png")
-
-    def press(self, title: str) -> None:
-        # In one script, because a refresh replaces the button.
-        script = f"const button = document.querySelector('button[title=\"{title}\"]'); button?.click(); return !!button"
-        self.browser.wait(f"the button {title}", script, LIMIT_S)
-
-    def expect(self, stage: str, words: str = "") -> None:
-        settled = """const { stage } = document.getElementById('action').dataset;
-            return !['waiting', 'running'].includes(stage) && stage"""
-        reached, _ = self.browser.wait(stage, settled, LIMIT_S)
-        message = self.text("#action-message")
-        require(reached == stage and words in message, f"{stage} with {words!r}, not {reached} with {message!r}")
-
-    def submit(self, **fields: str) -> None:
-        for name, value in fields.items():
-            self.browser.run(f"document.querySelector('#action [name={name}]').value = ''")
-            self.browser.type(f"#action [name={name}]", value)
-        self.browser.click("#action-next")
-
-    def close(self) -> None:
-        self.browser.click("#action-close")
-
-    def confirm(self, preview: str, result: str) -> None:
-        self.expect("preview", preview)
-        self.submit()
-        self.expect("done", result)
-        say(f"{self.scheme}: {self.text('#action-message')}")
-        self.close()
-
-
 def plans(master: str) -> dict[str, str]:
     return {server["url"]: server["plan"] for server in get_json(master, "/cluster/health")["servers"]}
 
@@ -190,6 +136,7 @@ def refusals(operator: Operator, master: str, server: str) -> None:
     operator.press(f"Drain {server}")
     shown = operator.browser.run("return document.getElementById('action').innerText")
     require("A drain moves all data" in shown and "A vacuum" not in shown, "the dialog explains its action")
+    require("dulse s3 env" in shown, "the dialog says where a key comes from")
     credentials = {"access": ACCESS_KEY, "secret": SECRET_KEY}
     if operator.scheme == "light":
         operator.browser.click("#action [value=token]")
@@ -262,7 +209,14 @@ def server_actions(operator: Operator, cluster: Cluster, master: str) -> None:
     operator.confirm("", "are balanced")
     operator.visit("/ui/servers")
     operator.press(f"Maintenance of {other.address}")
-    operator.confirm("For 10 min", "is in maintenance")
+    operator.expect("preview", "For 10 min")
+    operator.submit(minutes="90")
+    operator.expect("preview", "For 90 min")
+    operator.double_click("#action-next")
+    require(operator.browser.run("return document.getElementById('action').open"), "a double click keeps the dialog")
+    operator.expect("done", "is in maintenance for 90 min")
+    operator.close()
+    operator.await_text("#servers", "in maintenance for another 89 min")
     operator.visit("/ui")
     operator.browser.wait("it is healthy", "return document.querySelector('#health .answer').textContent === 'healthy'")
 
@@ -277,6 +231,11 @@ def volume_actions(operator: Operator, volume: str) -> None:
     operator.visit(f"/ui/volumes/{volume}")
     operator.press(f"Vacuum volume {volume}")
     operator.confirm("will reclaim", "2 replicas compacted")
+    operator.await_text("#numbers", "of garbage, 0 %")
+    operator.press(f"Vacuum volume {volume}")
+    operator.expect("needless", "No volume that can be compacted")
+    require("Confirm" not in operator.text("#action"), "a vacuum with nothing to do offers no confirmation")
+    operator.close()
     operator.press(f"Erasure-code volume {volume}")
     operator.submit(code=MARKUP)
     operator.expect("refused", MARKUP)
@@ -285,6 +244,41 @@ def volume_actions(operator: Operator, volume: str) -> None:
     operator.visit(f"/ui/volumes/{volume}")
     operator.picture("volume")
     operator.visit("/ui/events")
+
+
+def unknown_volume(operator: Operator) -> None:
+    operator.browser.open(f"{operator.origin}/ui/volumes/{UNKNOWN_VOLUME}")
+    require(operator.text("h1") == "Cannot show this volume", "an unknown volume gets a page")
+    require(UNKNOWN_VOLUME in operator.text("main") and "`" not in operator.text("main"), "that page names the volume")
+    operator.examine("an unknown volume")
+
+
+def events_on_every_master(operator: Operator, cluster: Cluster) -> None:
+    for master in cluster.masters:
+        operator.browser.open(f"http://{master.address}/ui/events")
+        operator.await_text("main", "an administrator confirmed: balance")
+
+
+def lost_master(operator: Operator, cluster: Cluster) -> None:
+    """The page of volumes names no master, so it has to remember them."""
+    lost, *others = cluster.masters
+    for path in ("/ui", "/ui/volumes"):
+        operator.browser.open(f"http://{lost.address}{path}")
+        require(operator.browser.run(FILTER) == "none", f"{path} has its colours")
+        lost.kill9()
+        operator.await_text("#silence:not([hidden])", "No response since")
+        require("grayscale" in operator.browser.run(FILTER), f"{path} is greyed out")
+        links = operator.browser.run("return [...document.querySelectorAll('#silence a')].map(link => link.host)")
+        require(sorted(links) == sorted(it.address for it in others), f"{path} links to the other masters: {links}")
+        operator.examine(f"{path} without its master")
+        operator.picture("lost-master")
+        if path == "/ui":
+            lost.start()
+            operator.browser.wait("the colours return", f"{FILTER} === 'none'", LIMIT_S)
+            cluster.wait_until_whole()
+    operator.browser.click("#silence a")
+    operator.await_text("#health", "Is my data safe?")
+    say(f"{operator.scheme}: the page of a killed master was greyed out, and led to another")
 
 
 def risk_on_every_tab(operator: Operator, cluster: Cluster) -> None:
@@ -318,7 +312,7 @@ def accepted_loss(operator: Operator, cluster: Cluster, master: str) -> None:
     operator.confirm("loses this data", "lost volume")
 
 
-def check(scheme: str, pictures: Path | None) -> None:
+def actions(scheme: str, pictures: Path | None) -> None:
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")))
         cluster = stack.enter_context(running_cluster(Path(directory)))
@@ -336,23 +330,32 @@ def check(scheme: str, pictures: Path | None) -> None:
         for fid, data in (moved, coded):
             holder = get_json(master, f"/dir/lookup?volumeId={fid}")["locations"][0]["url"]
             require(request(holder, "GET", f"/{fid}")[2] == data, f"{fid} is intact")
+        unknown_volume(operator)
+        events_on_every_master(operator, cluster)
         other_pages_under_path(operator, master, other)
         risk_on_every_tab(operator, cluster)
         accepted_loss(operator, cluster, master)
         # The browser logs each refused request.
-        errors = [line for line in operator.browser.hear()[0] if "/ui/actions" not in line.replace("actions.js", "")]
+        refused = re.compile(rf"/ui/(actions|volumes/{UNKNOWN_VOLUME}) ")
+        errors = [line for line in operator.browser.hear()[0] if not refused.search(line)]
         require(not errors, f"no script errors: {errors}")
+        lost_master(operator, cluster)
 
 
 def main() -> None:
+    flows = {"actions": actions, "disks": admin_disks.check}
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--flow", action="append", choices=flows)
     parser.add_argument("--scheme", action="append", choices=["light", "dark"])
     parser.add_argument("--pictures", type=Path)
     options = parser.parse_args()
     if options.pictures:
         options.pictures.mkdir(parents=True, exist_ok=True)
-    for scheme in options.scheme or ["light", "dark"]:
-        check(scheme, options.pictures)
+    axe_source()
+    isolate(Path(os.environ["SCRATCH"]))
+    for flow in options.flow or flows:
+        for scheme in options.scheme or ["light", "dark"]:
+            flows[flow](scheme, options.pictures)
 
 
 if __name__ == "__main__":

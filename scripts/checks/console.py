@@ -1,4 +1,4 @@
-"""Runs the console's flows in Chromium, in light and dark, with long names and names that contain HTML.
+"""Runs the console's flows in Chromium, with long names and names that contain HTML: in light, and over TLS in dark.
 
     scripts/check console [--flow NAME]... [--scheme light|dark]... [--pictures DIR] [--large]
     scripts/check console --screenshots docs/pictures
@@ -11,14 +11,14 @@ violation.
 
 --pictures saves what the flows show. --screenshots runs no flow, and takes the manual's pictures instead.
 
-Needs chromium, chromedriver and npm.
+Needs chromium, chromedriver, npm and openssl.
 """
 
 import argparse
 import contextlib
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from console_flows import (
@@ -46,20 +46,27 @@ from browser import Browser
 from dulse_process import Dulse, new_master_keys
 from entry import run_check
 from process import ScriptError
+from s3_endpoints import Certificates
 from servers import say
 
 Flow = Callable[[Page, Gateway], None]
 FLOWS: dict[str, Flow] = {
     "buckets": objects.buckets,
+    "empty-bucket": objects.emptying,
     "keyboard": keyboard.walk,
     "objects": objects.objects,
     "transfers": objects.transfers,
+    "chosen-folder": objects.chosen_folder,
+    "encoded-download": objects.encoded_download,
     "cancelled-upload": uploads.cancellation,
     "failed-uploads": uploads.failures,
+    "upload-outage": uploads.outage,
     "selection": objects.selection,
     "paging": objects.paging,
     "sharing": sharing.lifetimes,
     "sharing-expiry": sharing.expiring_credentials,
+    "shared-text": sharing.text,
+    "dead-links": sharing.dead_links,
     "archives": archives.archives,
     "incomplete-archives": archives.incomplete_archives,
     "details": details.details,
@@ -70,6 +77,7 @@ FLOWS: dict[str, Flow] = {
     "restore-in-parts": versions.restore_in_parts,
     "quota": settings.quota,
     "access": settings.access,
+    "typed-prefixes": settings.typed_prefixes,
     "acl": settings.acl,
     "public-buckets": website.public_marks,
     "website": website.card,
@@ -82,6 +90,9 @@ FLOWS: dict[str, Flow] = {
     "encryption": settings.encryption,
     "restore-encrypted": versions.restore_encrypted,
     "users": users.users,
+    "typed-presets": users.typed_presets,
+    "read-only-preset": users.read_only_preset,
+    "copied-secret": users.copied_secret,
     "managed-policies": identities.managed_policies,
     "groups": identities.groups,
     "roles": identities.roles,
@@ -112,6 +123,35 @@ def run_flow(name: str, flow: Flow, page: Page, gateway: Gateway) -> bool:
     return True
 
 
+@contextlib.contextmanager
+def console(scheme: str, pictures: Path | None) -> Iterator[tuple[Page, Gateway]]:
+    """A new server and a new browser."""
+    scratch = Path(os.environ["SCRATCH"], scheme)
+    scratch.mkdir()
+    tls = Certificates(scratch / "certificates") if scheme == "dark" else None
+    settings = new_master_keys(scratch / "master-keys", MASTER_KEY) | {"DULSE_S3_WEBSITE": "0"}
+    if tls:
+        settings["DULSE_TLS_CA_FILE"] = str(tls.ca)
+    with (
+        Dulse(scratch / "server", settings=settings, tls=tls) as server,
+        contextlib.closing(Browser(tls.browser_flag()) if tls else Browser()) as browser,
+    ):
+        gateway = Gateway(server.s3, server.admin)
+        page = Page(browser, server.master, gateway.s3.address, scratch, pictures, gateway.s3.tls)
+        page.scheme = scheme
+        yield page, gateway
+
+
+def run_scheme(scheme: str, flows: dict[str, Flow], pictures: Path | None) -> bool:
+    with console(scheme, pictures) as (page, gateway):
+        results = [run_flow(name, flow, page, gateway) for name, flow in flows.items()]
+    print(
+        f"{scheme} over {page.protocol}: {len(results)} flows, {page.steps} steps, {page.declined} questions declined,"
+        f" {page.refused} actions refused, {gateway.verified} facts verified, {results.count(False)} violations"
+    )
+    return all(results)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--flow", action="append", choices=FLOWS)
@@ -120,25 +160,16 @@ def main() -> None:
     parser.add_argument("--large", action="store_true")
     parser.add_argument("--screenshots", type=Path)
     options = parser.parse_args()
-    scratch = Path(os.environ["SCRATCH"])
-    results = []
-    settings = new_master_keys(scratch / "master-keys", MASTER_KEY) | {"DULSE_S3_WEBSITE": "0"}
-    with Dulse(scratch / "server", settings=settings) as server, contextlib.closing(Browser()) as browser:
-        gateway = Gateway(server.s3, server.admin)
-        page = Page(browser, server.master, gateway.s3.address, scratch, options.pictures)
-        if options.screenshots:
+    if options.screenshots:
+        with console("light", options.pictures) as (page, gateway):
             page.sign_in(gateway.s3.access_key, gateway.s3.secret_key)
             screenshots.take(page, gateway, options.screenshots)
-            return
-        for page.scheme in options.scheme or ["light", "dark"]:
-            results += [run_flow(name, FLOWS[name], page, gateway) for name in options.flow or FLOWS]
-        if options.large:
-            results.append(run_flow("restore-large", versions.restore_large, page, gateway))
-            results.append(run_flow("largest-archive", archives.largest_archive, page, gateway))
-    print(
-        f"{len(results)} flows, {page.steps} steps, {page.declined} questions declined, {page.refused} actions refused,"
-        f" {gateway.verified} facts verified, {results.count(False)} violations"
-    )
+        return
+    schemes = list(dict.fromkeys(options.scheme or ["light", "dark"]))
+    flows = {name: FLOWS[name] for name in options.flow or FLOWS}
+    large = {"restore-large": versions.restore_large, "largest-archive": archives.largest_archive}
+    last = flows | large if options.large else flows
+    results = [run_scheme(scheme, last if scheme == schemes[-1] else flows, options.pictures) for scheme in schemes]
     sys.exit(0 if all(results) else 1)
 
 

@@ -6,6 +6,7 @@
     one-origin  behind a proxy that gives master and volume server one origin, stored HTML and SVG never run
     proxy-path  with the pages under a path, and downloads at a location that refuses deletes
     other-site  a page of another origin shows a picture and then fetches it, and UTF-8 text is readable
+    outage      the server is killed during an upload of 300 files, whose failures share one row and one retry
     answers     the four answers fit the first screen while the cluster is healthy, at risk and full
 
 axe-core audits every view. Exit 1 on a violation. Needs chromium, chromedriver, npm and openssl.
@@ -33,7 +34,7 @@ from entry import run_check
 from launcher import reserve_port, wait_until
 from process import ScriptError
 from s3_endpoints import Certificates
-from servers import request, say
+from servers import get_json, request, say
 
 # What a small laptop and a small phone have left beside the browser's own bars.
 LOOKS = {"light": (1280, 640, False), "dark": (1280, 640, True), "phone": (375, 560, False)}
@@ -49,6 +50,7 @@ const rows = [...document.querySelectorAll('#uploaded li:not([hidden])')];
 return Object.fromEntries(rows.map(row => [row.firstChild.textContent, row.querySelector('.file-url').href]));
 """
 NOTES = "Žluťoučký kůň, 文件"
+MANY_FILES, CONTENT = 300, bytes(10_000)
 SHOW_AND_FETCH = """
 const picture = Object.assign(new Image(), {src: arguments[0]});
 return picture.decode().then(async () => [
@@ -318,6 +320,34 @@ def other_site(visitor: Visitor, _looks: list[str]) -> None:
     say("another site fetched a picture that it had shown, and UTF-8 text was readable")
 
 
+def outage(visitor: Visitor, looks: list[str]) -> None:
+    browser = visitor.browser
+    visitor.use(looks[0])
+    with Dulse(visitor.scratch / "outage") as server:
+        browser.open(f"http://{server.master}/ui/fids")
+        # So that most files are still waiting when the server is killed.
+        visitor.limit_uploads(20 * len(CONTENT))
+        visitor.drop(*(visitor.write(f"{number:03}.bin", CONTENT) for number in range(MANY_FILES)))
+        browser.wait("some files are stored", "return document.querySelector('#uploaded li')", 60)
+        server.crash()
+        visitor.limit_uploads(-1)
+        browser.wait("the upload ends", "return !document.querySelector('#transfers progress')", 60)
+        failed = MANY_FILES - len(browser.run(LISTED))
+        rows = browser.run("return [...document.querySelectorAll('#transfers li')].map(row => row.textContent)")
+        require(len(rows) == 1 and f"{failed} of {MANY_FILES} files" in rows[0], f"one row has the total: {rows[:3]}")
+        require(visitor.text("#transfers button") == "Retry all", "one button retries all files")
+        visitor.examine("outage")
+        server.start()
+        wait_until("uploads are possible", lambda: request(server.master, "GET", "/dir/assign")[0] == 200)
+        # Chromium has logged each failure.
+        browser.hear()
+        browser.click("#transfers button")
+        browser.wait("the retry ends", "return !document.querySelector('#transfers li')", 120)
+        require(len(visitor.listed(MANY_FILES)) == MANY_FILES, "each file is listed once")
+        visitor.leave()
+    say(f"{failed} of {MANY_FILES} uploads failed in one row, and one retry stored them")
+
+
 def read_answers(visitor: Visitor, looks: list[str], state: str, *expected: str) -> None:
     visitor.await_text("#overview", *expected)
     for look in looks:
@@ -349,10 +379,8 @@ def answers(visitor: Visitor, looks: list[str]) -> None:
         visitor.browser.open(f"http://{first.master}/ui")
         held = ("12 files", "2 objects in 1 bucket")
         read_answers(visitor, looks, "healthy", "healthy", "survives losing any one server", "3 volume servers", *held)
-        for server in (others[0], others[1]):
-            holds = f"return parseInt(document.querySelector('[href$=\"q={server.volume}\"]').textContent)"
-            if visitor.browser.run(holds):
-                break
+        volumes = {it["url"]: it["volumes"] for it in get_json(first.master, "/cluster/health")["servers"]}
+        server = max(others, key=lambda other: volumes[other.volume])
         server.kill9()
         read_answers(visitor, looks, "at-risk", "at risk", "One more failure", "2 of 3 volume servers", *held)
 
@@ -376,6 +404,7 @@ def main() -> None:
         "one-origin": active_content,
         "proxy-path": proxy_path,
         "other-site": other_site,
+        "outage": outage,
         "one-copy": one_copy,
         "answers": answers,
     }

@@ -16,7 +16,7 @@ ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 class Browser:
     """One window. What it logs as an error is kept in `errors`."""
 
-    def __init__(self):
+    def __init__(self, *flags):
         if not shutil.which("chromedriver"):
             raise ScriptError("there is no chromedriver: install the packages chromium and chromium-driver")
         port = free_port()
@@ -27,7 +27,7 @@ class Browser:
         options = {"args": ["--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars"]}
         # A check reaches only its own servers.
         options["args"] += ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
-        options["args"] += ["--disable-quic", "--no-first-run"]
+        options["args"] += ["--disable-quic", "--no-first-run", *flags]
         wanted = {"goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"}}
         deadline = time.monotonic() + 20
         while True:

@@ -1,5 +1,7 @@
 """Processes that serve S3 with known keys, and their certificates."""
 
+import base64
+import hashlib
 import os
 import ssl
 import urllib.request
@@ -32,6 +34,12 @@ class Certificates:
             run(*f"{request} {arguments}".split(), cwd=directory)
         self.flags = [f"--tls-cert-file={self.certificate}", f"--tls-key-file={self.key}", f"--tls-ca-file={self.ca}"]
 
+    def browser_flag(self) -> str:
+        """Makes Chromium trust this server certificate, and no other."""
+        public_key = run("openssl", "pkey", "-pubout", "-in", self.key)
+        digest = hashlib.sha256(base64.b64decode("".join(public_key.splitlines()[1:-1]))).digest()
+        return f"--ignore-certificate-errors-spki-list={base64.b64encode(digest).decode()}"
+
 
 def responds(url: str, tls: Certificates | None = None) -> bool:
     """True, unless the GET raises an OSError."""
@@ -52,8 +60,8 @@ class Endpoint(Process):
 
     @property
     def s3(self) -> S3:
-        """Only without TLS."""
-        return S3(f"{self.ip}:{self.s3_port}", *self.key)
+        context = ssl.create_default_context(cafile=self.tls.ca) if self.tls else None
+        return S3(f"{self.ip}:{self.s3_port}", *self.key, context)
 
     @cached_property
     def boto(self) -> Any:

@@ -146,13 +146,15 @@ GROUPS = {
     },
     "Web pages and alerts": {
         "alerts": Check("checks/alerts.py", Small(), "prometheus openssl", reads="scripts/deploy/*"),
-        "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver npm"),
+        "admin-pages": Check(
+            "checks/admin_pages.py", Small("--flow actions --scheme dark"), f"{ISOLATED} chromedriver npm"
+        ),
         "files-page": Check(
             "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver npm openssl"
         ),
         "browser-trust": Check("checks/browser_trust.py", Small(), "chromedriver nginx"),
         "upload-link": Check("checks/upload_link.py", Small(), "chromedriver nginx"),
-        "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm"),
+        "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm openssl"),
         "page-tour": Check("checks/page_tour/page_tour.py", Small("--minutes 1 --look phone"), "chromedriver"),
         "sso": Check(
             "checks/sso/sso.py", DOWNLOAD, f"{ISOLATED} java mvn chromedriver openssl", requirements=AWS_CLIENTS

@@ -29,14 +29,14 @@ def stored_rules(gateway: Gateway, bucket: str) -> list[list[tuple[str, str]]]:
 
 
 def can_read_unsigned(page: Page, path: str) -> bool:
-    result = page.browser.run(CAN_READ, f"http://{page.endpoint}/{path}")
+    result = page.browser.run(CAN_READ, f"{page.protocol}://{page.endpoint}/{path}")
     # Chromium logs a refusal.
     page.browser.hear()
     return bool(result)
 
 
 def rules(page: Page, gateway: Gateway) -> None:
-    bucket, origin = gateway.create_bucket(), f"http://{page.master}"
+    bucket, origin = gateway.create_bucket(), page.origin
     path, public = f"{bucket}/public", allow("s3:GetObject", f"arn:aws:s3:::{bucket}/*", Principal="*")
     gateway.put(path)
     gateway.configure(bucket, "policy", json.dumps(policy_of(public)))
@@ -105,7 +105,7 @@ def edits(page: Page, gateway: Gateway) -> None:
 
 def no_lockout(page: Page, gateway: Gateway) -> None:
     """The rules exclude the console's origin, or allow it too little."""
-    for origin, exposed in (("https://other.example", "Date"), ("*", "Date"), (f"http://{page.master}", "not a name")):
+    for origin, exposed in (("https://other.example", "Date"), ("*", "Date"), (page.origin, "not a name")):
         bucket = gateway.create_bucket()
         more = f"<AllowedMethod>HEAD</AllowedMethod><ExposeHeader>{exposed}</ExposeHeader>"
         store_rules(gateway, bucket, rule_for(origin, more))

@@ -3,9 +3,6 @@
 import gzip
 import hashlib
 from base64 import b64encode
-from urllib.parse import urlsplit
-
-from servers import request
 
 from .archives import contents, download_archive
 from .gateway import MASTER_KEY, Gateway, allow
@@ -135,8 +132,7 @@ def stored_pages(page: Page, gateway: Gateway) -> None:
     page.go(f"{bucket}/")
     page.open_object("picture.svg")
     page.await_image()
-    source = urlsplit(page.browser.run("return document.querySelector('#preview img').src"))
-    headers = request(page.endpoint, "GET", f"{source.path}?{source.query}")[1]
+    headers = page.get(page.browser.run("return document.querySelector('#preview img').src"))[1]
     gateway.expect("a previewed image in a tab of its own", headers["content-disposition"][:10], "attachment")
     page.press("#details", "Close")
     page.open_object("page.html")
@@ -150,7 +146,7 @@ def stored_pages(page: Page, gateway: Gateway) -> None:
         page.browser.open(url)
         gateway.expect("where an opened page runs", page.browser.run("return localStorage.ran"), page.endpoint)
         page.browser.run("localStorage.clear()")
-    page.browser.open(f"http://{page.master}/ui/icon.svg")
+    page.browser.open(f"{page.origin}/ui/icon.svg")
     gateway.expect("what ran in the console's origin", page.browser.run("return localStorage.ran"), None)
     # Chromium logs that the stored pages have no icon.
     page.browser.hear()

@@ -77,7 +77,7 @@ class Gateway:
         return int(self.s3.call("GET", path, query=query)[0])
 
     def anonymous_status(self, path: str) -> int:
-        return int(request(self.s3.address, "GET", "/" + quote(path))[0])
+        return int(request(self.s3.address, "GET", "/" + quote(path), tls=self.s3.tls)[0])
 
     def read(self, path: str, query: str = "") -> bytes:
         return self.call("GET", path, query)[1]
@@ -111,7 +111,7 @@ class Gateway:
         return parse(self.call("POST", "", urlencode({"Action": action, **parameters}, quote_via=quote))[1])
 
     def client(self, access_key: str, secret_key: str) -> S3:
-        return S3(self.s3.address, access_key, secret_key)
+        return S3(self.s3.address, access_key, secret_key, self.s3.tls)
 
     def create_user(self, *statements: dict[str, Any]) -> tuple[str, S3]:
         """A user with the policy `initial` and one key."""

@@ -186,8 +186,9 @@ def minio_policy(page: Page, gateway: Gateway) -> None:
     document, s3 = json.dumps(policy_of(allow("s3:ListBucket", "arn:aws:s3:::photos/*"))), gateway.s3
     # Unlike the gateway's client, curl signs the body, which the admin API requires.
     signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{s3.access_key}:{s3.secret_key}")
-    url = f"http://{s3.address}/minio/admin/v3/add-canned-policy?name=of-minio"
-    run("curl", "--silent", "--fail-with-body", *signing, "--request", "PUT", "--data-binary", document, url)
+    trust = ("--cacert", gateway.admin.settings["DULSE_TLS_CA_FILE"]) if page.tls else ()
+    url = f"{page.protocol}://{s3.address}/minio/admin/v3/add-canned-policy?name=of-minio"
+    run("curl", "--silent", "--fail-with-body", *signing, *trust, "--request", "PUT", "--data-binary", document, url)
     page.go(view="policies=of-minio")
     page.press("#policies", "Save policy")
     gateway.expect("the mark of an edited policy", page.texts("#policies .badge"), ["MinIO"])

@@ -1,5 +1,6 @@
 """Buckets, objects, and actions on several objects."""
 
+import gzip
 import json
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -37,6 +38,23 @@ def buckets(page: Page, gateway: Gateway) -> None:
     page.press("#open", "Open", error="does not exist")
 
 
+def emptying(page: Page, gateway: Gateway) -> None:
+    bucket, other = gateway.create_bucket(is_versioned=True), gateway.create_bucket()
+    for path in (f"{bucket}/twice", f"{bucket}/twice", f"{bucket}/{FOLDER}deleted", f"{other}/kept"):
+        gateway.put(path)
+    gateway.call("DELETE", f"{bucket}/{FOLDER}deleted")
+    page.go()
+    page.browser.run("observed.typed = arguments[0]", other)
+    page.press("#view", "Empty", bucket, asks=True, error="Nothing was deleted")
+    gateway.expect("the versions after a wrong name", len(gateway.versions(bucket)), 3)
+    page.browser.run("observed.typed = arguments[0]", bucket)
+    page.press("#view", "Empty", bucket, asks=True)
+    page.require_text("#report", "Deleted 4 versions")
+    gateway.expect("the other bucket", gateway.keys(other), ["kept"])
+    page.press("#view", "Delete", bucket, asks=True)
+    gateway.expect("the emptied bucket", gateway.status(bucket), 404)
+
+
 def objects(page: Page, gateway: Gateway) -> None:
     bucket, first, second = gateway.create_bucket(), file_name("a"), file_name("b")
     # Neither a URL nor XML can name all of these.
@@ -56,6 +74,11 @@ def objects(page: Page, gateway: Gateway) -> None:
     page.fill("#find", prefix=second[:20])
     page.press("#find", "Find")
     gateway.expect("the search", page.texts("#rows a"), [second])
+    page.fill("#find", prefix="missing")
+    page.press("#find", "Find")
+    gateway.expect("a search without a result", page.text(".listing"), "No name begins with missing.")
+    page.fill("#find", prefix=second[:20])
+    page.press("#find", "Find")
     page.press_in_object("Delete", second, asks=True)
     gateway.expect("after a deletion", gateway.keys(bucket), sorted([*awkward, FOLDER + first]))
     page.press("#path", FOLDER[:-1])
@@ -82,6 +105,23 @@ def transfers(page: Page, gateway: Gateway) -> None:
     page.press("#details", "Share")
     page.press("#sharing", "Copy URL")
     gateway.expect("a URL without a clipboard", get(page, page.value("#sharing textarea")), (200, b"dropped"))
+
+
+def chosen_folder(page: Page, gateway: Gateway) -> None:
+    bucket, folder = gateway.create_bucket(), Path(tempfile.mkdtemp(dir=page.scratch)) / "holidays"
+    (folder / "sub").mkdir(parents=True)
+    for name in ("top", "sub/inner"):
+        (folder / name).write_text(name)
+    page.go(f"{bucket}/below/")
+    page.choose_folder(folder)
+    gateway.expect("a chosen folder", gateway.keys(bucket), ["below/holidays/sub/inner", "below/holidays/top"])
+
+
+def encoded_download(page: Page, gateway: Gateway) -> None:
+    bucket, stored = gateway.create_bucket(), gzip.compress(b"line\n" * 1000)
+    gateway.put(f"{bucket}/log.txt.gz", stored, {"content-type": "text/plain", "content-encoding": "gzip"})
+    page.go(f"{bucket}/")
+    gateway.expect("a download with a content encoding", download(page, "#view", "log", pattern="log.txt.gz"), stored)
 
 
 def selection(page: Page, gateway: Gateway) -> None:
@@ -111,11 +151,11 @@ def selection(page: Page, gateway: Gateway) -> None:
     page.picture("partial-deletion")
 
 
-def download(page: Page, scope: str, *row: str) -> bytes:
+def download(page: Page, scope: str, *row: str, pattern: str = "*.txt") -> bytes:
     directory = new_download_directory(page)
     page.press(scope, "Download", *row)
-    wait_until("the download is saved", lambda: any(directory.glob("*.txt")), 20)
-    return next(directory.glob("*.txt")).read_bytes()
+    wait_until("the download is saved", lambda: any(directory.glob(pattern)), 20)
+    return next(directory.glob(pattern)).read_bytes()
 
 
 def paging(page: Page, gateway: Gateway) -> None:

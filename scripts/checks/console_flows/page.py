@@ -1,6 +1,7 @@
 """The console in a browser. Every step ends with the checks that hold for all of them."""
 
 import re
+import ssl
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -9,6 +10,7 @@ from accessibility import audit
 
 from browser import Browser
 from process import ScriptError
+from servers import request
 
 DESKTOP_PX, PHONE_PX = 1280, 380
 
@@ -16,6 +18,7 @@ DESKTOP_PX, PHONE_PX = 1280, 380
 INSTRUMENT = """
 window.observed = { questions: [], changes: 0, answer: true };
 window.confirm = question => { observed.questions.push(question); return observed.answer; };
+window.prompt = question => { observed.questions.push(question); return observed.answer ? observed.typed : null; };
 navigator.clipboard.writeText = async text => { observed.copied = text; };
 const original = window.fetch;
 window.fetch = (url, options) => {
@@ -80,17 +83,27 @@ return [...new Set([...document.body.querySelectorAll('*')].filter(one => one.ch
 
 
 class Page:
-    def __init__(self, browser: Browser, master: str, endpoint: str, scratch: Path, pictures: Path | None) -> None:
+    def __init__(
+        self,
+        browser: Browser,
+        master: str,
+        endpoint: str,
+        scratch: Path,
+        pictures: Path | None,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
         self.browser, self.master, self.endpoint = browser, master, endpoint
         self.scratch, self.pictures = scratch, pictures
+        self.tls, self.protocol = tls, "https" if tls else "http"
+        self.origin = f"{self.protocol}://{master}"
         self.scheme = "light"
         self.audited: set[str] = set()
         self.steps = self.declined = self.refused = 0
 
     def sign_in(self, access_key: str, secret_key: str, token: str = "", error: str = "") -> None:
-        self.browser.open(f"http://{self.master}/ui/icon.svg")
+        self.browser.open(f"{self.origin}/ui/icon.svg")
         self.browser.run("sessionStorage.clear()")
-        self.browser.open(f"http://{self.master}/ui/files")
+        self.browser.open(f"{self.origin}/ui/files")
         self.browser.run(INSTRUMENT)
         self.fill("#enter", access=access_key, secret=secret_key, token=token)
         self.press("#enter", "Sign in", error=error)
@@ -147,6 +160,11 @@ class Page:
             (self.scratch / name).write_bytes(content)
         self.browser.type("#chosen", "\n".join(str(self.scratch / name) for name in files))
 
+    def choose_folder(self, path: Path) -> None:
+        self.browser.type("#chosen-folder", str(path))
+        self.browser.wait("the folder is listed", "return document.querySelector('#rows a')", 60)
+        self._finish_step("choose a folder", "")
+
     def upload(self, files: dict[str, bytes], error: str = "") -> None:
         self.choose(files)
         self._finish_step("upload", error)
@@ -164,6 +182,14 @@ class Page:
 
     def allow_downloads(self, directory: Path) -> None:
         self.browser._command("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(directory))
+
+    def get(self, url: str) -> tuple[int, Any, bytes]:
+        """The status, headers and body at a URL of the S3 endpoint, without the browser."""
+        origin = f"{self.protocol}://{self.endpoint}"
+        if not url.startswith(f"{origin}/"):
+            raise ScriptError(f"{url} is not at {origin}")
+        status, headers, body = request(self.endpoint, "GET", url.removeprefix(origin), tls=self.tls)
+        return status, headers, body
 
     def texts(self, selector: str) -> list[str]:
         script = "return [...document.querySelectorAll(arguments[0])].map(one => one.textContent)"
@@ -224,7 +250,7 @@ class Page:
     def _check_log(self, step: str) -> None:
         errors, hosts = self.browser.hear()
         # Chromium logs every 4xx response. S3 uses them for refusals and for settings that are not set.
-        refusal = re.compile(rf"http://{re.escape(self.endpoint)}/.* responded with a status of 4\d\d")
+        refusal = re.compile(rf"{self.protocol}://{re.escape(self.endpoint)}/.* responded with a status of 4\d\d")
         errors = [error for error in errors if not refusal.match(error)]
         strangers = hosts - {"", self.master, self.endpoint}
         if errors or strangers:

@@ -33,7 +33,7 @@ def expiry_in_upload(page: Page, gateway: Gateway) -> None:
 
 
 def open_scrub(page: Page) -> None:
-    page.browser.open(f"http://{page.master}/ui/volumes")
+    page.browser.open(f"{page.origin}/ui/volumes")
     page.browser.click("[data-action=scrub]")
 
 
@@ -64,7 +64,7 @@ def sign_out_of_actions(page: Page, gateway: Gateway) -> None:
     page.fill("#action", access=gateway.s3.access_key, secret=gateway.s3.secret_key)
     page.browser.click("#action-next")
     await_stage(page, "preview")
-    page.browser.open(f"http://{page.master}/ui/s3")
+    page.browser.open(f"{page.origin}/ui/s3")
     page.fill("#enter", access=gateway.s3.access_key, secret=gateway.s3.secret_key)
     page.press("#enter", "Sign in")
     page.press(".account", "Sign out")

@@ -3,6 +3,7 @@
 import json
 from xml.sax.saxutils import escape
 
+from .details import read_details
 from .gateway import MASTER_KEY, Gateway, allow, leaves, policy_of, texts
 from .names import FOLDER, HTML, file_name
 from .page import Page
@@ -16,6 +17,9 @@ FILTERED_RULES = f"""<LifecycleConfiguration>
   <Expiration><Days>400</Days></Expiration></Rule>
 <Rule><ID>legacy</ID><Status>Enabled</Status><Prefix>logs/</Prefix><Expiration><Days>30</Days></Expiration></Rule>
 </LifecycleConfiguration>"""
+IGNORE_PUBLIC_POLICY = """<PublicAccessBlockConfiguration>
+<RestrictPublicBuckets>true</RestrictPublicBuckets>
+</PublicAccessBlockConfiguration>"""
 XSI = "http://www.w3.org/2001/XMLSchema-instance"
 MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"
 
@@ -72,6 +76,39 @@ def access(page: Page, gateway: Gateway) -> None:
     gateway.expect("a private bucket", [gateway.anonymous_status(path) for path in paths], [403, 403, 403])
     gateway.expect("the custom statement", json.loads(gateway.read(bucket, "policy")), policy_of(custom))
     policy_editor(page, gateway, bucket)
+
+
+def typed_prefixes(page: Page, gateway: Gateway) -> None:
+    """A prefix opens what was meant, or is refused. The details of an object show its URL only while that works."""
+    bucket = gateway.create_bucket()
+    paths = [f"{bucket}/types/a ü+.txt", f"{bucket}/private"]
+    for path in paths:
+        gateway.put(path)
+    page.go(f"{bucket}/", "settings")
+    for typed in ("/types/", "types/*", f"s3://{bucket}/types/"):
+        page.fill("#share", prefix=typed)
+        page.press("#share", "Allow public download", asks=True)
+        gateway.expect(f"after {typed}", [gateway.anonymous_status(path) for path in paths], [200, 403])
+        page.press("#access", "Remove", "types/", asks=True)
+    page.fill("#share", prefix="types/")
+    page.press("#share", "Allow public download", asks=True)
+    gateway.expect("a private object's URL", public_url(page, f"{bucket}/", "private"), "")
+    status, _, body = page.get(public_url(page, f"{bucket}/types/", ".txt"))
+    gateway.expect("a public object's URL", (status, body), (200, b"content"))
+
+    gateway.configure(bucket, "publicAccessBlock", IGNORE_PUBLIC_POLICY)
+    gateway.expect("the URL under Block Public Access", public_url(page, f"{bucket}/types/", ".txt"), "")
+    policy = gateway.read(bucket, "policy")
+    page.go(f"{bucket}/", "settings")
+    page.fill("#share", prefix="private")
+    page.press("#share", "Allow public download", error="Block Public Access would ignore this")
+    gateway.expect("the policy after a refusal", gateway.read(bucket, "policy"), policy)
+
+
+def public_url(page: Page, folder: str, row: str) -> str:
+    page.go(folder)
+    properties = read_details(page, row)["Properties"]
+    return properties.get("Public URL", "") if isinstance(properties, dict) else properties
 
 
 def policy_editor(page: Page, gateway: Gateway, bucket: str) -> None:

@@ -3,8 +3,6 @@
 import datetime
 from urllib.parse import parse_qs, urlsplit
 
-from servers import request
-
 from .gateway import Gateway, allow, texts
 from .names import file_name
 from .page import Page
@@ -12,6 +10,7 @@ from .page import Page
 MINUTE_S, HOUR_S, DAY_S = 60, 3600, 86_400
 # Between the page's reading of its clock and the signature's whole second.
 TOLERANCE_S = 2
+GREETING = "Grüße"
 SHIFT_CLOCK = """
 const [Original, shift] = [Date, arguments[0]];
 window.Date = class extends Original {
@@ -22,7 +21,7 @@ window.Date = class extends Original {
 
 
 def get(page: Page, url: str) -> tuple[int, bytes]:
-    status, _, body = request(page.endpoint, "GET", "/" + url.split("/", 3)[3])
+    status, _, body = page.get(url)
     return status, body
 
 
@@ -102,3 +101,47 @@ def expiring_credentials(page: Page, gateway: Gateway) -> None:
         gateway.expect("a shorter default", get(page, create_url(page, gateway, 2 * HOUR_S)), (200, b"shared"))
         expect_refusal(page, gateway, "151", "minute", "would end with your credentials")
     page.picture("sharing-refused")
+
+
+def text(page: Page, gateway: Gateway) -> None:
+    """A browser takes text without a charset for Windows-1252."""
+    bucket = gateway.create_bucket()
+    gateway.put(f"{bucket}/by-a-client.txt", GREETING.encode(), {"content-type": "text/plain"})
+    gateway.put(f"{bucket}/latin.txt", GREETING.encode("latin-1"), {"content-type": "text/plain; charset=iso-8859-1"})
+    page.go(f"{bucket}/")
+    page.upload(dict.fromkeys(["note.txt", "note.md", "page.html"], GREETING.encode()))
+    stored_type = gateway.call("HEAD", f"{bucket}/note.txt")[0]["content-type"]
+    gateway.expect("the type of uploaded text", stored_type, "text/plain; charset=utf-8")
+    page.press(".selection", "Select all")
+    page.press(".selection", "Share")
+    page.press("#sharing", "Copy URL")
+    urls = page.value("#sharing textarea").splitlines()
+    gateway.expect("the number of URLs", len(urls), 5)
+    for url in urls:
+        page.browser.open(url)
+        gateway.expect(f"the text at {urlsplit(url).path}", page.text("body"), GREETING)
+    # Chromium logs that the endpoint has no icon.
+    page.browser.open(f"{page.origin}/ui/icon.svg")
+    page.browser.hear()
+
+
+def dead_links(page: Page, gateway: Gateway) -> None:
+    """The page signs a URL by itself, so it must ask whether the object and the key still exist."""
+    bucket = gateway.create_bucket()
+    for key in ("deleted", "kept"):
+        gateway.put(f"{bucket}/{key}")
+    user, client = gateway.create_user(allow("*", "*"))
+    page.sign_in(client.access_key, client.secret_key)
+    page.go(f"{bucket}/")
+    page.press(".selection", "Select all")
+    page.press(".selection", "Share")
+    gateway.call("DELETE", f"{bucket}/deleted")
+    expect_refusal(page, gateway, "1", "day", "Cannot share deleted. The object no longer exists")
+    page.press("#sharing", "Close")
+
+    page.select("deleted")
+    page.press(".selection", "Share")
+    create_url(page, gateway, DAY_S)
+    gateway.iam("DeleteAccessKey", UserName=user, AccessKeyId=client.access_key)
+    gateway.expect_status("the deleted key", client, "GET", f"{bucket}/kept", 403)
+    expect_refusal(page, gateway, "1", "day", "Cannot share kept. The access key does not exist")

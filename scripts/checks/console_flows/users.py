@@ -3,8 +3,12 @@
 import json
 from urllib.parse import unquote
 
+from accessibility import Keyboard
+
+from launcher import wait_until
 from s3_client import S3
 
+from .details import read_details
 from .gateway import Gateway, allow, policy_of, texts
 from .names import FOLDER, HTML, bucket_name, iam_name
 from .page import Page
@@ -103,3 +107,50 @@ def policy_editor(page: Page, gateway: Gateway, user: str) -> None:
     page.press("#policies", "Save policy")
     stored = texts(gateway.iam("GetUserPolicy", UserName=user, PolicyName=name), "PolicyDocument")[0]
     gateway.expect("the edited policy", json.loads(unquote(stored)), policy)
+
+
+def typed_presets(page: Page, gateway: Gateway) -> None:
+    """A preset grants what was meant, or is refused."""
+    buckets = [gateway.create_bucket() for _ in range(2)]
+    user = create_user(page)
+    client = create_key(page, gateway)
+    page.press("#policies", "Add policy")
+    offered = "return [...document.querySelector('#policies [name=bucket]').list.options].map(option => option.value)"
+    wait_until("the buckets are offered", lambda: set(buckets) <= set(page.browser.run(offered)))
+    page.fill("#policies", policy="refused", preset="read-only", bucket="missing")
+    page.press("#policies", "Save policy", error="There is no bucket missing")
+    gateway.expect("a refused policy", texts(gateway.iam("ListUserPolicies", UserName=user), "member"), [])
+    page.press("#policies", "Cancel")
+    for bucket, typed in zip(buckets, (f"s3://{buckets[0]}", buckets[1].upper()), strict=True):
+        gateway.put(f"{bucket}/types/object")
+        add_policy(page, preset="read-only", bucket=typed, prefix="/types/*")
+        gateway.expect_status(f"the preset for {typed}", client, "GET", f"{bucket}/types/object", 200)
+
+
+def read_only_preset(page: Page, gateway: Gateway) -> None:
+    """It is enough for all that an object's dialog shows."""
+    bucket = gateway.create_bucket(is_versioned=True)
+    version = gateway.put(f"{bucket}/object.txt")
+    create_user(page)
+    add_policy(page, preset="read-only", bucket=bucket)
+    client = create_key(page, gateway)
+    gateway.expect_status("the new key", client, "GET", f"{bucket}/object.txt", 200)
+    page.sign_in(client.access_key, client.secret_key)
+    for view, row in (("", "object.txt"), ("versions", version)):
+        page.go(f"{bucket}/", view)
+        found = read_details(page, row)
+        gateway.expect("the lock", found["Object lock"], {"Retention": "None", "Legal hold": "None"})
+        gateway.expect(f"a refusal in {found}", "denied" in str(found), False)
+
+
+def copied_secret(page: Page, gateway: Gateway) -> None:
+    create_user(page)
+    page.press("#keys", "Create access key")
+    secret_key = page.texts("#new-key code")[2]
+    page.press("#new-key", "Copy the secret key")
+    page.require_text("#new-key .status", "Copied")
+    page.press("#new-key", "Done")
+    page.go(view="users")
+    page.browser.click("#create-user [name=name]")
+    Keyboard(page.browser).paste()
+    gateway.expect("the clipboard", page.value("#create-user [name=name]"), secret_key)

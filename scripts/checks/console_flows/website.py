@@ -50,7 +50,8 @@ def card(page: Page, gateway: Gateway) -> None:
     gateway.expect("the warning", page.text(f"{CARD} .home"), "")
     host = page.text(f"{CARD} .address a").split("/")[2]
     address = f"127.0.0.1:{host.split(':')[1]}"
-    gateway.expect("the page at the address", request(address, "GET", "/", headers={"Host": host})[2], b"home")
+    home = request(address, "GET", "/", headers={"Host": host}, tls=page.tls)[2]
+    gateway.expect("the page at the address", home, b"home")
     page.fill(CARD, index="home.html")
     page.press(CARD, "Save")
     gateway.expect("the kept rule", texts(gateway.xml(bucket, "website"), "KeyPrefixEquals"), ["old/"])
@@ -90,13 +91,13 @@ def isolation(page: Page, gateway: Gateway) -> None:
     make_public(gateway, "localhost", "s3:GetObject")
     port = gateway.call("GET", "localhost", "website")[0]["x-dulse-website-url"].rsplit(":", 1)[1]
     master, endpoint = (address.replace("127.0.0.1", "localhost") for address in (page.master, page.endpoint))
-    console = Page(page.browser, master, endpoint, page.scratch, None)
+    console = Page(page.browser, master, endpoint, page.scratch, None, page.tls)
     console.sign_in(gateway.s3.access_key, gateway.s3.secret_key)
     gateway.expect("the console's session", page.browser.run("return Object.keys(sessionStorage)"), ["dulse"])
 
-    page.browser.open(f"http://localhost:{port}")
+    page.browser.open(f"{page.protocol}://localhost:{port}")
     gateway.expect("the hosted page", page.browser.run("return document.title"), "Hosted")
-    found = page.browser.run(PROBE, f"http://{master}", f"http://{endpoint}")
+    found = page.browser.run(PROBE, f"{page.protocol}://{master}", f"{page.protocol}://{endpoint}")
     gateway.expect("what the hosted page reads", found, ["", None, None, None])
     gateway.expect("the browser's cookies", page.browser._command("Storage.getCookies")["cookies"], [])
     # Chromium logs each refusal.
