@@ -40,7 +40,7 @@ class Cost:
     cpu_s: float
     succeeded: bool
 
-    def __add__(self, other: "Cost") -> "Cost":
+    def __add__(self, other: Cost) -> Cost:
         return Cost(self.wall_s + other.wall_s, self.cpu_s + other.cpu_s, self.succeeded and other.succeeded)
 
 

@@ -126,7 +126,7 @@ class Count(NamedTuple):
     cpu: CpuReading
 
 
-def counts(database: Postgres, prefix: str) -> Generator[Count, None, None]:
+def counts(database: Postgres, prefix: str) -> Generator[Count]:
     """Counts anew for each item, on one connection."""
     first, last = (f"o{BUCKET}\0{prefix}/{suffix}".encode().hex() for suffix in ("", "~"))
     query = f"SELECT count(*) FROM dulse_rows WHERE key BETWEEN decode('{first}', 'hex') AND decode('{last}', 'hex');"

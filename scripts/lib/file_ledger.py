@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import http_requests
 from background import Background
@@ -26,7 +26,6 @@ from process import ScriptError
 from s3_client import S3
 from servers import request
 
-T = TypeVar("T")
 REQUEST_LIMIT_S = 30
 # Longer than an election followed by the default repair delay, on a busy machine.
 RETRY_LIMIT_S = 45
@@ -146,7 +145,7 @@ class S3Api:
         return status, headers, text
 
 
-def retry(action: Callable[[], T]) -> T:
+def retry[T](action: Callable[[], T]) -> T:
     """Repeats a request as a patient client does."""
     return wait_until("a request succeeds", lambda: [action()], RETRY_LIMIT_S)[0]
 
@@ -227,7 +226,7 @@ class Ledger:
         _with_retries(partial(self.upload, api), sizes)
 
 
-def _with_retries(action: Callable[[T], object], items: Iterable[T]) -> None:
+def _with_retries[T](action: Callable[[T], object], items: Iterable[T]) -> None:
     pool = ThreadPoolExecutor(THREADS)
     try:
         list(pool.map(lambda item: retry(lambda: action(item)), items))

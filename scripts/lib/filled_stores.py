@@ -61,7 +61,7 @@ class FilledStores:
         parser.add_argument("--volume-size", default="1GB")
 
     @staticmethod
-    def from_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> "FilledStores":
+    def from_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> FilledStores:
         if options.filled_by == "current" and "released" in options.builds:
             parser.error("the release cannot open a store of the current build: add --builds current")
         directory = options.keep.resolve() / f"{options.filled_by}-{options.volume_size}"

@@ -7,12 +7,11 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from process import ScriptError, ServerProcess
 from servers import READY_LIMIT_S, free_port, say
 
-T = TypeVar("T")
 Word = str | Path
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.02, 0.2
 
@@ -51,7 +50,7 @@ def output_of(done: subprocess.CompletedProcess[str]) -> str:
     return done.stdout.strip()
 
 
-def wait_until(what: str, probe: Callable[[], T | None], limit_s: float = 60) -> T:
+def wait_until[T](what: str, probe: Callable[[], T | None], limit_s: float = 60) -> T:
     """Polls until `probe` returns something true. A failed request counts as not yet."""
     deadline, pause_s, last = time.monotonic() + limit_s, FIRST_PAUSE_S, ""
     while time.monotonic() < deadline:

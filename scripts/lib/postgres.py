@@ -118,7 +118,7 @@ class Postgres(Process):
         processes = [self.pid, *_children(self.pid)]
         return sum(int(ticks) for pid in processes for ticks in _stat(pid)[11:15]) / TICKS_PER_S
 
-    def synchronous_standby(self, directory: Path) -> "Postgres":
+    def synchronous_standby(self, directory: Path) -> Postgres:
         """Starts a standby, for which every later commit waits. The caller stops it, e.g. with `with`."""
         standby = Postgres(directory, self.settings)
         _create_directory(standby.directory)

@@ -2,7 +2,6 @@
 
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 from results import Round
 
@@ -11,12 +10,11 @@ from servers import say
 
 WARM_UP_S = 0.3
 
-R = TypeVar("R", bound=Round)
 # Runs one round of the given length.
-Variant = Callable[[float], R]
+type Variant[R: Round] = Callable[[float], R]
 
 
-def take_turns(variants: Mapping[str, Variant[R]], rounds: int, seconds: float) -> dict[str, list[R]]:
+def take_turns[R: Round](variants: Mapping[str, Variant[R]], rounds: int, seconds: float) -> dict[str, list[R]]:
     """Raises at the first round with a wrong response."""
     order = list(variants)
     results: dict[str, list[R]] = {name: [] for name in order}
@@ -31,7 +29,7 @@ def take_turns(variants: Mapping[str, Variant[R]], rounds: int, seconds: float) 
     return results
 
 
-def _checked(name: str, result: R) -> R:
+def _checked[R: Round](name: str, result: R) -> R:
     if result.errors:
         raise ScriptError(f"{name}: {'; '.join(result.errors)}")
     return result

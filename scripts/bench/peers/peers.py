@@ -75,7 +75,6 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from chart import draw
 from peer_workloads import IDLE, WORKLOADS, Selection, run_workloads
@@ -90,7 +89,6 @@ from isolation import isolate
 from process import ScriptError
 from programs import VARIABLES, executable, find_program, read_version
 
-T = TypeVar("T")
 # Systems that are another one's program with other settings.
 VARIANTS = {"garage-sync": "garage"}
 WORKLOAD_TOOLS = {"tls": "openssl"}
@@ -98,7 +96,7 @@ WORKLOAD_TOOLS = {"tls": "openssl"}
 MAX_PARTS = 10_000
 
 
-def list_of(choices: Mapping[str, T]) -> Callable[[str], list[T]]:
+def list_of[T](choices: Mapping[str, T]) -> Callable[[str], list[T]]:
     def parse(text: str) -> list[T]:
         words = [word.strip().removesuffix("ib") for word in text.lower().split(",")]
         if unknown := [word for word in words if word not in choices]:

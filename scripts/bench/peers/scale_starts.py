@@ -91,7 +91,7 @@ def _time_start(server: Dulse, read: Callable[[], None]) -> float:
         try:
             read()
             return time.monotonic() - began
-        except (OSError, http.client.HTTPException, Unavailable):
+        except OSError, http.client.HTTPException, Unavailable:
             server.require_running()
             if time.monotonic() > began + WAIT_LIMIT_S:
                 raise

@@ -80,7 +80,7 @@ class LoadedStore:
                 yield self.servers
                 for server in self.servers:
                     server.require_running()
-            except (ScriptError, OSError):
+            except ScriptError, OSError:
                 for server in self.servers:
                     say(f"== {server.ip}\n{server.log_tail(20)}")
                 raise

@@ -72,7 +72,7 @@ def _read(path: Path) -> str:
     """Empty if the thread has ended."""
     try:
         return path.read_text().strip()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""
 
 

@@ -156,7 +156,7 @@ def running(store: Store) -> Iterator[Store]:
         store.launch()
         store.prepare()
         yield store
-    except (ScriptError, OSError):
+    except ScriptError, OSError:
         say(store.log_tails())
         raise
     finally:

@@ -23,7 +23,7 @@ class State:
     usage: dict[str, dict[str, Any]]
     responses: list[Response]
 
-    def require_equal(self, later: "State") -> None:
+    def require_equal(self, later: State) -> None:
         pairs: list[tuple[object, object]] = list(zip(self.responses, later.responses, strict=True))
         pairs += [(self.listing, later.listing), (self.usage, later.usage), (self.rows, later.rows)]
         if changed := [f"before: {before}\nafter:  {after}" for before, after in pairs if before != after]:

@@ -1,6 +1,6 @@
 module peer
 
-go 1.24.0
+go 1.27
 
 require github.com/klauspost/reedsolomon v1.14.2
 

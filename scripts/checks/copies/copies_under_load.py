@@ -61,7 +61,7 @@ class Run:
                 try:
                     writer.write()
                     break
-                except (BotoCoreError, ClientError):
+                except BotoCoreError, ClientError:
                     if time.monotonic() > deadline:
                         raise
                     time.sleep(0.2)

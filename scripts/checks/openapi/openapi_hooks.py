@@ -15,7 +15,7 @@ def lowered(value: Any, most: float, limit: float) -> Any:
         return [lowered(each, most, limit) for each in value]
     try:
         return most if most < float(value) <= limit else value
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return value
 
 

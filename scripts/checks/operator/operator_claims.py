@@ -29,7 +29,7 @@ class Finding:
     is_in_progress: bool = False
 
     @staticmethod
-    def parse(stated: Any) -> "Finding":
+    def parse(stated: Any) -> Finding:
         sentence, remedy = stated["sentence"], stated.get("remedy", "")
         text = sentence if remedy in sentence else f"{sentence}: {remedy}"
         is_prose = "commands" not in stated
@@ -70,7 +70,7 @@ class Status:
     connected: tuple[str, ...]
 
     @staticmethod
-    def parse(stated: Any) -> "Status":
+    def parse(stated: Any) -> Status:
         return Status(
             cluster=stated["cluster"],
             is_healthy=stated["health"]["verdict"] == "healthy",

@@ -144,7 +144,7 @@ class Node(Process):
     def identity(self) -> Identity | None:
         try:
             stored = json.loads((self.directory / "dulse.json").read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         return Identity(stored["server"], stored.get("cluster"))
 
@@ -175,7 +175,7 @@ class Node(Process):
         self.intended = self.intended | flags
         self.flags = dict(self.intended)
 
-    def copy_command(self, model: "Node") -> None:
+    def copy_command(self, model: Node) -> None:
         """Gives it the command of another machine, except for the flags that say where it is."""
         shared = {name: value for name, value in model.intended.items() if name not in LOCATION_FLAGS}
         self.subcommand = model.subcommand

@@ -74,7 +74,7 @@ class Traffic:
         self._is_over = threading.Event()
         self._clients = [threading.Thread(target=self._keep_sending) for _ in range(CLIENTS)]
 
-    def __enter__(self) -> "Traffic":
+    def __enter__(self) -> Traffic:
         for client in self._clients:
             client.start()
         return self

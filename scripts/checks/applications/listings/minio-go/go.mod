@@ -1,5 +1,5 @@
 module client
 
-go 1.26
+go 1.27
 
 require github.com/minio/minio-go/v7 v7.4.1
