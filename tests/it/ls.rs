@@ -6,9 +6,10 @@ use std::{
     process::Output,
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::SystemTime,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use dulse_shared::clock::Clock;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -104,16 +105,18 @@ fn an_orphan_is_old_unlisted_and_needed_by_no_other_file() {
     site.store("other", "cm=true", &site.store_chunks("site", &body(3, 250)).0);
     let of_kept = json!({ "chunks": [{ "fid": kept, "size": 4 }], "name": "the-last-manifest" });
     site.store("site", "cm=true", of_kept.to_string().as_bytes());
-    let time = SystemTime::now();
+    let invoice = site.store("invoices", "", b"of another application");
+    let stale = format!("{},ff637037d6", invoice.split(',').next().unwrap());
+    let time = now();
     site.store("site", "ts=1", b"recent");
 
     let list = format!(
-        "\u{feff}fid\r\n\"{kept}_0\"\r\n\r\nhttp://example.com/files/{chunked}\n{damaged}\n{lost}\n99,01637037d6"
+        "\u{feff}fid\r\n\"{kept}_0\"\r\n\r\nhttp://example.com/files/{chunked}\n{damaged}\n{lost}\n{stale}"
     );
     let output = site.compare(&list, time);
     assert!(output.status.success(), "{output:?}");
     assert_eq!(fids_in(&output, "orphan"), [orphan].into());
-    assert_eq!(fids_in(&output, "missing"), [lost, "99,01637037d6".to_owned()].into());
+    assert_eq!(fids_in(&output, "missing"), [lost, stale].into());
     assert_eq!(fids_in(&output, "missing-chunk"), [damaged].into());
     let counts = "1 orphan, 2 missing, 1 with a missing chunk; 2 not in the list, but sharing";
     assert!(stderr(&output).starts_with(counts), "{output:?}");
@@ -129,6 +132,7 @@ fn an_orphan_is_old_unlisted_and_needed_by_no_other_file() {
     assert_refused("\n", "lists no fid");
     assert_refused(&format!("{kept}\n# {chunked}\n"), "line 2");
     assert_refused(&format!("{kept}\n(2 rows)\n"), "line 2");
+    assert_refused(&format!("{kept}\n99,01637037d6\n"), "volume 99 does not exist");
     damage(&server, b"the-last-manifest");
     assert_refused(&list, "1 record cannot be read");
 }
@@ -172,7 +176,7 @@ fn run_history(seed: u64) {
     let site = &Site::of(&master, &first);
     let History { mut files, manifests, orphans } = store_files(site, rng, seed);
     let list = files.keys().map(|fid| fid.clone() + "\n").collect::<String>();
-    let time = SystemTime::now();
+    let time = now();
 
     let is_done = AtomicBool::new(false);
     let reported = thread::scope(|scope| {
@@ -225,4 +229,8 @@ fn run_history(seed: u64) {
 #[ignore = "scenario"]
 fn scenario_deleting_the_orphans_that_a_busy_cluster_reports_loses_no_file() {
     (0..2).for_each(run_history);
+}
+
+fn now() -> SystemTime {
+    UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns())
 }

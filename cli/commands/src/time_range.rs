@@ -37,17 +37,37 @@ pub(crate) fn now() -> SystemTime {
     UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns())
 }
 
-pub(crate) fn parse_time(text: &str) -> Result<Ts, String> {
-    let time = match OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(time) => time.into(),
+/// A time from the command line.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GivenTime {
+    pub(crate) stamp: Ts,
+    /// The age, if the time was given as one.
+    pub(crate) age: Option<Duration>,
+}
+
+pub(crate) fn parse_given_time(text: &str) -> Result<GivenTime, String> {
+    let (time, age) = match OffsetDateTime::parse(text, &Rfc3339) {
+        Ok(time) => (time.into(), None),
         Err(_) => {
             let expected = |_| "expected an age such as 2h, or a time such as 2027-01-05T12:00:00Z";
             let age = parse_duration(text).map_err(expected)?;
-            now().checked_sub(age).unwrap_or(UNIX_EPOCH)
+            (now().checked_sub(age).unwrap_or(UNIX_EPOCH), Some(age))
         }
     };
     let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Ok(Ts(since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)))
+    Ok(GivenTime { stamp: Ts(since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)), age })
+}
+
+pub(crate) fn parse_time(text: &str) -> Result<Ts, String> {
+    parse_given_time(text).map(|time| time.stamp)
+}
+
+impl GivenTime {
+    /// The age that was given, or else the time that has passed.
+    pub(crate) fn elapsed(self) -> Duration {
+        let passed = Duration::from_nanos(Clock::System.wall_ns().saturating_sub(self.stamp.0));
+        self.age.unwrap_or(passed)
+    }
 }
 
 pub(crate) fn stamp_text(stamp: Ts) -> String {

@@ -51,6 +51,10 @@ pub enum SearchLine {
         volume: VolumeId,
         until: Ts,
     },
+    /// The `--keep-deleted` that this server applies, in seconds.
+    Period(u64),
+    /// A part of the trash was not searched, for this reason. The search goes on.
+    Unread(String),
     /// The search has stopped, for this reason.
     Failed(String),
     End,

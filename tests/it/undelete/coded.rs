@@ -113,7 +113,8 @@ fn scenario_two_thousand_files_return_to_coded_volumes_after_a_vacuum_and_a_rest
         cluster.await_health();
         (0..5).for_each(|server| cluster.restart(server));
         cluster.await_health();
-        assert!(cluster.holders_of(&doomed[1].1).iter().any(|path| path.ends_with(".saved")));
+        let holders = cluster.holders_of(&doomed[1].1);
+        assert!(holders.iter().filter(|path| path.ends_with(".saved")).count() > 1, "{holders:?}");
         let printed = site.expect(0, &format!("undelete --since={since}"));
         assert!(printed.contains("2000 restored, 0 replaced, 0 unchanged"), "{printed}");
         is_done.store(true, Ordering::Relaxed);
@@ -226,7 +227,7 @@ fn run_history(seed: u64) {
         }
         cluster.await_health();
         for (fid, content) in &files {
-            let expected = Some(content).filter(|_| !deleted.contains(fid));
+            let expected = if deleted.contains(fid) { None } else { Some(content) };
             assert!(site.read(fid).as_ref() == expected, "seed {seed}: {fid}");
         }
     }

@@ -101,6 +101,9 @@ fn a_range_restores_what_each_fid_held_before_it_and_leaves_later_changes() {
     }
     site.expect(2, &format!("undelete {deleted} --overwrite"));
     site.expect(2, "undelete --since=1h --until=2h");
+    assert!(site.expect(2, "undelete --since=1h --overwrite").contains("pass --since 20"));
+    site.expect(0, "undelete --since=3d --dry-run");
+    assert!(site.expect(1, "undelete --since=4d").contains("--keep-deleted"));
 }
 
 #[test]
@@ -136,7 +139,7 @@ fn a_silent_server_may_hide_the_right_version() {
     let fid = site.store("", "", b"photo");
     site.delete(&fid);
     let mut silent = master.volume_server().start();
-    let address = silent.volume_address();
+    let address = silent.volume_url();
     silent.kill9();
 
     let printed = site.expect(1, &format!("undelete {fid}"));

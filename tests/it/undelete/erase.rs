@@ -22,6 +22,7 @@ fn an_erase_leaves_no_deleted_file_and_a_gap() {
     let holders = |content: &[u8]| files_with(server.dir(), content);
     eventually("the trash", LIMIT, || holders(&dropped)[0].contains("trash").then_some(()));
 
+    assert!(site.expect(1, "volume vacuum --erase --volume=999").contains("does not exist"));
     let printed = site.expect(1, "volume vacuum --erase");
     assert!(printed.contains("dropped_") && printed.contains("--yes"), "{printed}");
     assert_eq!([&saved, &garbage, &dropped].map(|content| holders(content).len()), [1; 3]);
@@ -46,5 +47,6 @@ fn without_a_period_a_vacuum_saves_nothing() {
     site.delete(&site.store("", "", &content));
     site.expect(0, VACUUM);
     assert_eq!(files_with(server.dir(), &content), [""; 0]);
-    assert!(site.expect(0, "undelete --since=1h").contains("0 restored"));
+    assert!(site.expect(1, "undelete --since=1h").contains("--keep-deleted"));
+    assert!(site.expect(0, "undelete --since=1h --incomplete").contains("0 restored"));
 }

@@ -30,6 +30,12 @@ pub(crate) async fn erase(
     is_json: bool,
 ) -> Result<(), Exit> {
     let first = Surveys::take(client, volume, None).await?;
+    if let Some(id) = volume.filter(|id| !first.knows(*id)) {
+        return Err(Exit::Failed(format!("volume {id} does not exist, so nothing was erased")));
+    }
+    if first.has_s3 {
+        eprintln!("a deleted S3 object is erased only once its garbage collection has run");
+    }
     confirm(&first, is_confirmed)?;
     let old = first.generations();
     let cleared = vacuum_all(client, volume, &first, &old).await?;

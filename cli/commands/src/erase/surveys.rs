@@ -25,7 +25,9 @@ pub(super) struct Surveys {
     silent: Vec<String>,
     /// The volumes that the masters know.
     volumes: BTreeSet<VolumeId>,
-    /// Those of them that may need their trash for a repair.
+    /// Whether any surveyed volume has S3 objects.
+    pub(super) has_s3: bool,
+    /// The volumes that may need their trash for a repair.
     awaiting_repair: BTreeSet<VolumeId>,
 }
 
@@ -62,6 +64,9 @@ impl Surveys {
             responses: Vec::new(),
             silent: Vec::new(),
             volumes: volumes.iter().map(|spec| spec.id).collect(),
+            has_s3: volumes
+                .iter()
+                .any(|spec| spec.collection.is_s3() && only.is_none_or(|id| id == spec.id)),
             awaiting_repair: BTreeSet::new(),
         };
         for response in
@@ -76,6 +81,17 @@ impl Surveys {
         healthy = &healthy - &surveys.volumes_with(|replica| replica.may_need_repair);
         surveys.awaiting_repair = &surveys.volumes - &healthy;
         Ok(surveys)
+    }
+
+    /// Whether the masters or any server know of the volume that was surveyed alone.
+    pub(super) fn knows(&self, id: VolumeId) -> bool {
+        let has_any = |survey: &Survey| {
+            !(survey.replicas.is_empty()
+                && survey.generations.is_empty()
+                && survey.trash.is_empty())
+                || survey.out_of_reach.iter().any(|(volume, _)| volume.is_some())
+        };
+        self.volumes.contains(&id) || self.responses.iter().any(|(_, survey)| has_any(survey))
     }
 
     fn replicas(&self) -> impl Iterator<Item = &SurveyedReplica> {

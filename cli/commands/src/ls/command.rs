@@ -72,7 +72,13 @@ impl LsArgs {
             }
             None => None,
         };
-        let listing = fetch::fetch_all(&client, self.collection.as_ref(), &dir).await?;
+        let mut listing = fetch::fetch_all(&client, self.collection.as_ref(), &dir).await?;
+        // The manifests of a lost volume may have chunks in others.
+        let named = wanted.iter().flat_map(|wanted| wanted.fids.volumes());
+        let absent = named.filter(|id| !listing.volumes.contains_key(id));
+        listing.problems.extend(absent.map(|id| {
+            format!("volume {id} does not exist: restore it, or remove its fids from the list")
+        }));
         let problems = listing.problems.clone();
         let is_comparison = wanted.is_some();
         blocking(move || {

@@ -71,8 +71,7 @@ impl Join {
     ) -> io::Result<Counts> {
         let Listing { volumes, problems, .. } = &self.listing;
         let manifests = self.examine_chunks(wanted)?;
-        let listed = wanted.fids.volumes().iter().filter_map(|id| volumes.get(id));
-        let collections: HashSet<&Collection> = listed.map(|volume| &volume.collection).collect();
+        let collections = self.collections_used_by(wanted)?;
         let cutoff = wanted.time.checked_sub(older_than).unwrap_or(UNIX_EPOCH);
         let mut counts = Counts { orphans: problems.is_empty().then_some(0), ..Counts::default() };
         let ids: BTreeSet<_> = volumes.keys().chain(wanted.fids.volumes()).copied().collect();
@@ -109,6 +108,25 @@ impl Join {
             }
         }
         Ok(counts)
+    }
+
+    /// The collections in which the list has a file. A stale or mistyped fid may name any volume.
+    fn collections_used_by(&self, wanted: &Wanted) -> io::Result<HashSet<&Collection>> {
+        let mut collections = HashSet::new();
+        for id in wanted.fids.volumes() {
+            if let Some(volume) = self.listing.volumes.get(id)
+                && !collections.contains(&volume.collection)
+            {
+                let fids = wanted_in(wanted, *id)?;
+                volume.for_each(|needle| {
+                    if fids.contains(&needle.fid) {
+                        collections.insert(&volume.collection);
+                    }
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(collections)
     }
 
     fn examine_chunks(&self, wanted: &Wanted) -> io::Result<Manifests> {

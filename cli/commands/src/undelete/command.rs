@@ -23,7 +23,7 @@ use super::{
     search::Searcher,
     writer::{Failure, Writer},
 };
-use crate::time_range::{TimeRange, parse_time};
+use crate::time_range::{GivenTime, TimeRange, parse_given_time, parse_time, stamp_text};
 
 /// How often a file is searched for again, after a vacuum has moved it or a write has failed.
 const MAX_RETRIES: u32 = 3;
@@ -45,12 +45,12 @@ pub struct UndeleteArgs {
         conflicts_with_all = ["since", "until", "overwrite"])]
     fids: Vec<Fid>,
     /// Undo the deletes since then, in all collections: an age such as 2h, or a time in RFC 3339.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    since: Option<Ts>,
+    #[arg(long, value_name = "TIME", value_parser = parse_given_time)]
+    since: Option<GivenTime>,
     /// Undo only the deletes before then, and skip the files that have changed later.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<Ts>,
-    /// Also undo overwrites. The replaced content can be undeleted in turn.
+    /// Also undo overwrites. --since must then be a time. The replaced content can be undeleted in turn.
     #[arg(long)]
     overwrite: bool,
     /// Go on although a server is down or deleted files were not kept. A file may then get another version
@@ -85,13 +85,28 @@ struct Run<'a> {
 
 impl UndeleteArgs {
     pub async fn run(self) -> Result<(), Exit> {
-        let range = TimeRange::new(self.since, self.until)?;
+        let range = TimeRange::new(self.since.map(|since| since.stamp), self.until)?;
+        // A later run with the same age could begin after the accident, and undo this run's writes.
+        if self.overwrite && self.since.is_some_and(|since| since.age.is_some()) {
+            let time = stamp_text(range.since);
+            return Err(Exit::Usage(format!(
+                "--overwrite needs a time, not an age: pass --since {time}"
+            )));
+        }
         let client = self.admin.connect()?;
         let searcher = Searcher::new(&client).await?;
         let (findings, fids, doubts, selection) = if self.fids.is_empty() {
             let findings = searcher.in_range(range).await?;
             let fids = files_in(&findings, range);
-            let doubts = searcher.doubts_since(&findings, range.since);
+            let mut doubts = searcher.doubts_since(&findings, range.since);
+            if self
+                .since
+                .zip(findings.period)
+                .is_some_and(|(since, period)| since.elapsed() > period)
+            {
+                doubts
+                    .push("--since goes back further than the masters' --keep-deleted".to_owned());
+            }
             (findings, fids, doubts, Selection::Range { range, may_overwrite: self.overwrite })
         } else {
             let fids: BTreeSet<Fid> = self.fids.iter().copied().collect();

@@ -1,6 +1,9 @@
 //! What the servers know of deleted files, merged by fid and stamp. Pure.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    time::Duration,
+};
 
 use dulse_shared::{
     id::{Fid, Ts, VolumeId},
@@ -20,6 +23,10 @@ pub(crate) struct Findings {
     pub(super) members: BTreeMap<VolumeId, BTreeMap<ServerNumber, Member>>,
     /// The servers that have not completed a search, each with the reason.
     pub(super) silent: BTreeMap<ServerNumber, String>,
+    /// The servers that have left out a part of their trash, each with the reason.
+    pub(super) unread: BTreeSet<(ServerNumber, String)>,
+    /// The longest `--keep-deleted` of any server.
+    pub(super) period: Option<Duration>,
 }
 
 pub(super) struct Member {
@@ -65,6 +72,10 @@ impl Findings {
                 let known = self.gaps.entry(volume).or_default();
                 *known = until.max(*known);
             }
+            SearchLine::Period(secs) => {
+                self.period = self.period.max(Some(Duration::from_secs(secs)))
+            }
+            SearchLine::Unread(reason) => drop(self.unread.insert((server, reason))),
             SearchLine::Failed(reason) => drop(self.silent.insert(server, reason)),
             SearchLine::End => {}
         }

@@ -183,6 +183,8 @@ impl<'a> Searcher<'a> {
         let mut doubts: Vec<String> = silent
             .map(|(number, why)| format!("{} was not searched: {why}", self.servers[*number].url))
             .collect();
+        let unread = findings.unread.iter();
+        doubts.extend(unread.map(|(number, why)| format!("{}: {why}", self.servers[*number].url)));
         for (id, since) in volumes {
             let mut members = findings.members.get(&id).into_iter().flat_map(BTreeMap::values);
             if !members.clone().any(|member| member.problem.is_none()) {

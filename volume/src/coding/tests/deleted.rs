@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bytes::Bytes;
-use dulse_shared::{id::Ts, wire::CodingStage};
+use dulse_shared::{clock::Clock, id::Ts, wire::CodingStage};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::runtime::Runtime;
 
@@ -289,6 +289,25 @@ fn a_vacuum_that_cannot_save_is_postponed_or_leaves_a_gap() {
     assert_eq!((kept(&rig.volume).len(), trash.gaps().unwrap().len()), (2, 0));
     vacuum(Saving::IfPossible).unwrap();
     assert_eq!((kept(&rig.volume).len(), trash.gaps().unwrap().len()), (0, 1));
+}
+
+#[test]
+fn an_automatic_vacuum_does_not_purge_saved_files_for_its_own_space() {
+    let runtime = Runtime::new().unwrap();
+    let rig = Rig::new(&runtime, 1);
+    rig.volume.shared.retention.assume(PERIOD);
+    let vacuum = |saving| rewrite(&rig.volume, Output::Compacted, saving, &mut |_| true);
+    for key in [7, 8] {
+        restore(&rig, key, &vec![7; 500_000].into()).unwrap();
+    }
+    rig.delete(7, COOKIE).unwrap();
+    vacuum(Saving::Required).unwrap();
+    rig.disk.limit_free_bytes(400_000);
+    rig.volume.dir().measure(&Clock::System);
+
+    assert!(matches!(vacuum(Saving::Required), Err(CompactionError::Postponed(_))));
+    let trash = rig.volume.dir().trash();
+    assert_eq!((trash.saved_files().unwrap().len(), trash.gaps().unwrap().len()), (1, 0));
 }
 
 #[test]

@@ -24,6 +24,22 @@ pub(super) struct Keeper<'a> {
     saved_file: Option<PathBuf>,
 }
 
+/// Postpones a compaction that must save, if the claim for its `output_bytes` would purge saved files.
+pub(super) fn spare_saved_files(
+    volume: &Volume,
+    saving: Saving,
+    output_bytes: u64,
+) -> Result<(), CompactionError> {
+    if saving == Saving::Required
+        && output_bytes > volume.dir.space().spare_bytes()
+        && !volume.dir.trash().saved_files()?.is_empty()
+    {
+        let cause = "the vacuum needs the space of files that were saved earlier";
+        return Err(CompactionError::Postponed(cause.to_owned()));
+    }
+    Ok(())
+}
+
 impl<'a> Keeper<'a> {
     /// Checks the space, before the compaction does any work.
     pub(super) fn new(volume: &'a Volume, saving: Saving) -> Result<Self, CompactionError> {

@@ -17,7 +17,7 @@ use dulse_shared::{
 use super::{
     copy::Copy,
     error::CompactionError,
-    keep::{Keeper, Saving},
+    keep::{Keeper, Saving, spare_saved_files},
 };
 use crate::{
     disk::Claim,
@@ -130,6 +130,7 @@ pub(crate) fn rewrite(
 ) -> Result<Compacted, CompactionError> {
     let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
     output.check(volume, &volume.log())?;
+    spare_saved_files(volume, saving, compacted_bytes(volume))?;
     let claim = claim_space(volume, output)?;
     let mut keeper = Keeper::new(volume, saving)?;
     // Stop if the files are displaced, because their restore waits for the compaction lock.

@@ -4,7 +4,11 @@
 //! are not current, and the next row with the same key leads to the time of the end. Only those records
 //! are read.
 
-use std::{collections::HashMap, io, sync::Arc};
+use std::{
+    collections::{HashMap, VecDeque},
+    io,
+    sync::Arc,
+};
 
 use dulse_shared::id::{NeedleKey, Ts};
 
@@ -16,6 +20,8 @@ use crate::{
 
 /// The maximum number of versions that one pass over the index collects, at about 80 bytes each.
 const MAX_VERSIONS: usize = if cfg!(test) { 4 } else { 1 << 19 };
+/// The maximum number of versions in a batch. The end of each may take a seek to read.
+const BATCH_VERSIONS: usize = if cfg!(test) { 3 } else { 64 };
 /// The number of rows that are looked up during one hold of the map's lock.
 const ROWS_AT_ONCE: u64 = if cfg!(test) { 4 } else { 4096 };
 /// The size of the reads of tombstones, which mostly lie together.
@@ -41,6 +47,8 @@ pub(crate) struct EndedVersions<'a> {
     idx_len: u64,
     /// The position in the index at which the next pass begins.
     position: u64,
+    /// The rows of the last pass that are in no batch yet, each with its successor.
+    pairs: VecDeque<(IndexRow, Option<IndexRow>)>,
     ends: RecordReader,
     /// A reader for the versions' records.
     pub(crate) records: RecordReader,
@@ -65,6 +73,7 @@ impl<'a> EndedVersions<'a> {
             idx,
             idx_len: if has_garbage { log.idx.len() } else { 0 },
             position: 0,
+            pairs: VecDeque::new(),
             ends: reader(TOMBSTONE_READ_BYTES),
             records: reader(VERSION_READ_BYTES),
         })
@@ -75,10 +84,13 @@ impl<'a> EndedVersions<'a> {
         &mut self,
         is_wanted: &dyn Fn(NeedleKey) -> bool,
     ) -> io::Result<Option<Vec<EndedVersion>>> {
-        if self.position >= self.idx_len {
-            return Ok(None);
+        if self.pairs.is_empty() {
+            if self.position >= self.idx_len {
+                return Ok(None);
+            }
+            self.pairs = self.next_pairs(is_wanted)?.into();
         }
-        let pairs = self.next_pairs(is_wanted)?;
+        let pairs: Vec<_> = self.pairs.drain(..self.pairs.len().min(BATCH_VERSIONS)).collect();
         // A version without a successor has ended since this value was made.
         let ended = pairs.into_iter().filter_map(|(row, successor)| {
             let ended = self.stamp_of(successor?);

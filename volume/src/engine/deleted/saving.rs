@@ -9,7 +9,7 @@ use super::{
     saved_file::{SavedWriter, saved_bytes},
 };
 use crate::{
-    engine::{base::base_of, volume::Volume},
+    engine::volume::Volume,
     erasure::UNAVAILABLE,
     format::{CURRENT_VERSION, TOMBSTONE_LEN},
 };
@@ -32,13 +32,12 @@ pub(crate) fn is_kept(volume: &Volume) -> bool {
     volume.version() == CURRENT_VERSION && volume.ttl().is_none() && !volume.collection().is_s3()
 }
 
-/// The earliest end of the versions that this replica must save. `None` if it saves none.
+/// The earliest end of the versions that this replica must save. `None` if it saves none. Every
+/// member of a coded volume saves too, because the old shards are retired without waiting for one
+/// that is down.
 fn cutoff(volume: &Volume) -> Option<Ts> {
     let period = volume.shared.retention.period();
-    // The members of a stub would all save the same shards. Their order changes, but not their ids.
-    let is_left_to_another = base_of(volume).is_some()
-        && volume.config().members.iter().any(|member| member.server < volume.me.server);
-    if period.is_zero() || !is_kept(volume) || is_left_to_another {
+    if period.is_zero() || !is_kept(volume) {
         return None;
     }
     // A clock that cannot be trusted makes nothing old.

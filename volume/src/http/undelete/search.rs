@@ -66,20 +66,38 @@ impl Searcher {
             }
         }
         for dir in store.data_dirs() {
-            for file in dir.trash().saved_files().map_err(|error| unlisted(dir, &error))? {
-                if self.wants_volume(file.volume)
-                    && file.at >= self.since
-                    && let Err(error) = self.saved_file(dir, &file)?
-                {
-                    tracing::warn!("cannot read all of {}: {error}", file.path.display());
-                    self.lines.push(&SearchLine::Gap { volume: file.volume, until: file.at })?;
-                }
-            }
-            for gap in dir.trash().gaps().map_err(|error| unlisted(dir, &error))? {
-                self.lines.push(&SearchLine::Gap { volume: gap.volume, until: gap.at })?;
+            if let Err(error) = self.trash(dir)? {
+                let dir = dir.path().display();
+                self.lines.push(&SearchLine::Unread(format!(
+                    "cannot list the trash of {dir}: {error}"
+                )))?;
             }
         }
-        Ok(())
+        self.lines.push(&SearchLine::Period(store.shared().retention.period().as_secs()))
+    }
+
+    fn trash(&mut self, dir: &DataDir) -> Searched {
+        let files = match dir.trash().saved_files() {
+            Ok(files) => files,
+            Err(error) => return Ok(Err(error)),
+        };
+        for file in files {
+            if self.wants_volume(file.volume)
+                && file.at >= self.since
+                && let Err(error) = self.saved_file(dir, &file)?
+            {
+                tracing::warn!("cannot read all of {}: {error}", file.path.display());
+                self.lines.push(&SearchLine::Gap { volume: file.volume, until: file.at })?;
+            }
+        }
+        let gaps = match dir.trash().gaps() {
+            Ok(gaps) => gaps,
+            Err(error) => return Ok(Err(error)),
+        };
+        for gap in gaps {
+            self.lines.push(&SearchLine::Gap { volume: gap.volume, until: gap.at })?;
+        }
+        Ok(Ok(()))
     }
 
     fn wants_volume(&self, id: VolumeId) -> bool {
@@ -137,10 +155,18 @@ impl Searcher {
         let mut result = Ok(());
         for &key in keys.into_iter().flatten() {
             let Some(live) = volume.locate(key) else { continue };
-            let needle = RecordReader::of(volume, &live)
-                .describe(live.offset, key, live.body_len(), MAX_STORED_BYTES as u64)
-                .and_then(|needle| version_of(volume.id(), needle));
-            match needle {
+            let needle = RecordReader::of(volume, &live).describe(
+                live.offset,
+                key,
+                live.body_len(),
+                MAX_STORED_BYTES as u64,
+            );
+            let expiry =
+                needle.as_ref().ok().and_then(|needle| needle.meta.expires_at_secs(needle.ts));
+            if expiry.is_some_and(|at| at <= volume.clock().wall_secs()) {
+                continue;
+            }
+            match needle.and_then(|needle| version_of(volume.id(), needle)) {
                 Ok(version) => self.lines.push(&SearchLine::Live(version))?,
                 Err(error) if error.kind() == UNAVAILABLE => return Ok(Err(error)),
                 Err(error) => result = Err(unreadable(key, &error)),
@@ -208,8 +234,4 @@ impl Searcher {
 
 fn unreadable(key: NeedleKey, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot read a version of needle {key}: {error}"))
-}
-
-fn unlisted(dir: &DataDir, error: &io::Error) -> io::Error {
-    io::Error::other(format!("cannot list the trash of {}: {error}", dir.path().display()))
 }
