@@ -2,7 +2,7 @@
 //!
 //! A volume that the masters have not admitted is open but not served: see `foreign`.
 
-mod arriving;
+pub(crate) mod arriving;
 pub(crate) mod copy_states;
 mod deletion;
 pub(crate) mod disposal;

@@ -13,6 +13,8 @@ use crate::settings::{flags_of, variables_of};
 /// A flag is tested with the first of these that it accepts. A new kind of value needs an entry here.
 const SAMPLES: &[&str] = &[
     "7",
+    // Before the ages, whose meaning changes between two parses.
+    "2027-01-05T12:00:00Z",
     "7s",
     "70s",
     "70ms",

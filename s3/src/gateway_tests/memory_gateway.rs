@@ -61,7 +61,10 @@ impl HttpTransport for Servers {
                 return ().into_response();
             }
             let (record, bytes) = self.needles.lock()[&path].clone();
-            ([("seaweed-s3", record)], bytes).into_response()
+            let length = HeaderValue::from(bytes.len());
+            let etag = HeaderValue::from_static("\"0\"");
+            ([("seaweed-s3", record), ("content-length", length), ("etag", etag)], bytes)
+                .into_response()
         })
     }
 }

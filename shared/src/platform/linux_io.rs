@@ -4,15 +4,24 @@ use std::{
     fs::File,
     io::{self, IoSliceMut},
     num::NonZeroU64,
+    path::Path,
     time::Duration,
 };
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustix::{
-    fs::{Advice, fadvise},
+    fs::{Advice, fadvise, syncfs},
     io::{ReadWriteFlags, preadv2},
 };
 use socket2::SockRef;
+
+/// Whether [`sync_file_system`] works.
+pub const HAS_FILE_SYSTEM_SYNC: bool = true;
+
+/// Makes all files on the file system of `dir` durable, at the cost of one sync.
+pub fn sync_file_system(dir: &Path) -> io::Result<()> {
+    Ok(syncfs(File::open(dir)?)?)
+}
 
 /// Evicts the clean pages of `len` bytes at `offset` from the page cache. Without a length, evicts
 /// up to the end of the file.

@@ -1,9 +1,17 @@
 //! Leaves the page cache and sockets to the kernel.
 
-use std::{fs::File, io, num::NonZeroU64, time::Duration};
+use std::{fs::File, io, num::NonZeroU64, path::Path, time::Duration};
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use socket2::SockRef;
+
+/// Whether [`sync_file_system`] works.
+pub const HAS_FILE_SYSTEM_SYNC: bool = false;
+
+/// Fails, because `sync(2)` may return before the data is durable.
+pub fn sync_file_system(_dir: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 /// Evicts nothing, so a later read may come from the cache instead of the disk.
 pub fn evict(_file: &File, _offset: u64, _len: Option<NonZeroU64>) -> io::Result<()> {

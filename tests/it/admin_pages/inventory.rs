@@ -90,7 +90,8 @@ fn a_full_volume_has_an_event_and_a_page() {
         );
         assert!(!text.contains("request a new fid"), "{text}");
     }
-    fetch(&server, "/ui/volumes/x").error(400, "bad_request");
+    let mistyped = fetch(&server, "/ui/volumes/x");
+    assert!(mistyped.status == 400 && mistyped.text().starts_with("<!doctype html>"));
 }
 
 #[test]

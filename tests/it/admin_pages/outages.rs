@@ -89,7 +89,7 @@ fn scenario_a_server_that_returns_from_maintenance_is_not_replaced() {
         upload(&master, &format!("collection=c{number}"), 20_000);
     }
     let spare = master.volume_server().start();
-    command(&master, &format!("cluster maintenance {}", address(&servers[0])));
+    command(&master, &format!("cluster maintenance --for=1h {}", address(&servers[0])));
     lose(&master, &mut servers[0]);
     std::thread::sleep(std::time::Duration::from_secs(2));
     servers[0].restart();

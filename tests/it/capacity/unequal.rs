@@ -21,7 +21,8 @@ fn scenario_an_added_large_disk_stores_what_the_status_promised() {
     let Some(mut cluster) = SmallDisks::start(&[50, 50], "4MB", "8MB") else { return };
     let url = format!("{}/submit", cluster.master.master_url());
     let submit = |number| {
-        let answer = send(Method::POST, &url, &[], body(number, MB / 4));
+        let answer =
+            send(Method::POST, &url, &[("content-type", "image/jpeg")], body(number, MB / 4));
         assert_eq!(answer.status, 201, "upload {number}: {}", answer.text());
     };
     (0..20).for_each(submit);

@@ -15,7 +15,9 @@ use dulse_shared::{
 use super::{corruption::corrupt_replicas, report_context::ReportContext};
 use crate::{
     engine::marks::{commit_report, stale_in},
-    store::{ReportTable, StoredCatalogPosition, copy_states::copy_states, disposal::set_aside},
+    store::{
+        ReportTable, StoredCatalogPosition, arriving, copy_states::copy_states, disposal::set_aside,
+    },
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +41,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         corrupt: corrupt_replicas(store),
         unreadable: context.replicator.failed_reads.unreadable_volumes(),
         vacuumed: vacuums.map(|job| job.volume).collect(),
-        filling: store.filling_volumes(),
+        filling: arriving::filling_volumes(store),
         repaired_needles: store.shared().metrics.repaired_needles.get(),
         copies: Some(copy_states(store)),
         verifications: Some(context.maintenance.verifications()),

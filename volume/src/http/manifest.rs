@@ -216,6 +216,7 @@ async fn read_chunk(
         StatusCode::PARTIAL_CONTENT if is_part => part.clone(),
         // A compressed chunk does not support ranges.
         StatusCode::OK => 0..size,
+        StatusCode::NOT_FOUND => return Err(io::Error::other(ChunkGone(fid))),
         other => return Err(cannot(outcome_of(response).await.err(), other.to_string())),
     };
     let data = response.into_body().into_data_stream().map_err(io::Error::other);

@@ -41,6 +41,7 @@ use crate::{
     format::{DataLen, NeedleMeta, NewNeedle},
     io::writer::{self, Put, PutMode, PutOutcome},
     replication::SendAhead,
+    store::arriving,
 };
 
 /// The maximum size of a needle that is written without a separate task to hold its upload budget.
@@ -72,7 +73,7 @@ async fn store(
     let mode = options.put_mode(state, request, &volume, path.fid).await?;
     let store = &state.settings.store;
     let announced_bytes = body.announced_len().unwrap_or(0).min(store.shared().max_needle_bytes);
-    let _arrival = store.arriving().count(volume.id(), announced_bytes);
+    let _arrival = arriving::count(store, volume.id(), announced_bytes);
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
@@ -219,8 +220,9 @@ fn target<'a>(
     // Only public callers may write past a volume's size limit, with fids that were assigned before
     // it filled. A gateway takes fids by the thousand and would use up that margin, so it retries
     // in another volume instead.
-    let is_promised =
-        || state.caller != Caller::Gateway && is_within_margin(&volume, store.arriving().of(id));
+    let is_promised = || {
+        state.caller != Caller::Gateway && is_within_margin(&volume, arriving::bytes_for(store, id))
+    };
     if options.restore.is_some() {
         check_coding_allows_restore(state, &volume)?;
     }

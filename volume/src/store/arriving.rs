@@ -22,33 +22,28 @@ pub(crate) struct Arrival<'a> {
     bytes: u64,
 }
 
-impl ArrivingBytes {
-    pub(crate) fn count(&self, volume: VolumeId, bytes: u64) -> Option<Arrival<'_>> {
-        if bytes < MIN_COUNTED_BYTES {
-            return None;
-        }
-        *self.0.lock().entry(volume).or_default() += bytes;
-        Some(Arrival { arriving: self, volume, bytes })
+/// Counts an upload of `bytes` towards `volume`.
+pub(crate) fn count(store: &Store, volume: VolumeId, bytes: u64) -> Option<Arrival<'_>> {
+    if bytes < MIN_COUNTED_BYTES {
+        return None;
     }
-
-    pub(crate) fn of(&self, volume: VolumeId) -> u64 {
-        self.0.lock().get(&volume).copied().unwrap_or(0)
-    }
+    let arriving = &store.0.arriving;
+    *arriving.0.lock().entry(volume).or_default() += bytes;
+    Some(Arrival { arriving, volume, bytes })
 }
 
-impl Store {
-    pub(crate) fn arriving(&self) -> &ArrivingBytes {
-        &self.0.arriving
-    }
+/// The announced bytes of the uploads in progress to `volume`.
+pub(crate) fn bytes_for(store: &Store, volume: VolumeId) -> u64 {
+    store.0.arriving.0.lock().get(&volume).copied().unwrap_or(0)
+}
 
-    /// The volumes that the uploads in progress will fill.
-    pub(crate) fn filling_volumes(&self) -> Vec<VolumeId> {
-        let arriving = self.0.arriving.0.lock().clone();
-        let fills = |(id, bytes): &(VolumeId, u64)| {
-            self.volume(*id).is_some_and(|volume| will_be_full(&volume, *bytes))
-        };
-        arriving.into_iter().filter(fills).map(|(id, _)| id).collect()
-    }
+/// The volumes that the uploads in progress will fill.
+pub(crate) fn filling_volumes(store: &Store) -> Vec<VolumeId> {
+    let arriving = store.0.arriving.0.lock().clone();
+    let fills = |(id, bytes): &(VolumeId, u64)| {
+        store.volume(*id).is_some_and(|volume| will_be_full(&volume, *bytes))
+    };
+    arriving.into_iter().filter(fills).map(|(id, _)| id).collect()
 }
 
 impl Drop for Arrival<'_> {

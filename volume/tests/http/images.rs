@@ -96,7 +96,8 @@ async fn a_photo_is_cropped_as_it_is_shown_in_every_orientation() {
         let query = "crop_x1=2&crop_y1=8&crop_x2=22&crop_y2=38&width=10&format=png";
         let image = read(&server, query, ImageFormat::Png).await;
         assert_eq!(image.dimensions(), (10, 15));
-        let (found, expected) = (image[(2, 2)], shown.to_rgb8()[(7, 13)]);
+        let found = image[(2, 2)];
+        let expected = shown.to_rgb8()[(7, 13)];
         let is_close = (0..2).all(|channel| found[channel].abs_diff(expected[channel]) < 10);
         assert!(is_close, "orientation {number}: {found:?}, not {expected:?}");
     }

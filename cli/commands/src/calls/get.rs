@@ -15,7 +15,7 @@ use dulse_client::{
     files::{client::Client, download::Download},
     retry::BACKOFF,
 };
-use dulse_shared::{disk, id::Fid, process::progress_bar::Bar};
+use dulse_shared::{disk, id::Fid, platform, process::progress_bar::Bar};
 use futures_util::{StreamExt, stream};
 use tempfile::TempPath;
 use tokio::sync::Semaphore;
@@ -85,22 +85,16 @@ struct Staged {
 fn commit(batch: Vec<Staged>) -> Result<(), ClientError> {
     let mut dirs: Vec<_> = batch.iter().map(|it| disk::parent(&it.path).to_owned()).collect();
     dirs.dedup();
-    sync(&batch, &dirs)?;
+    if platform::HAS_FILE_SYSTEM_SYNC && batch.len() > MAX_SINGLE_SYNCS {
+        dirs.iter().try_for_each(|dir| platform::sync_file_system(dir).map_err(failed(dir)))?;
+    } else {
+        let sync = |staged: &Staged| File::open(&staged.temporary)?.sync_all();
+        batch.iter().try_for_each(|staged| sync(staged).map_err(failed(&staged.path)))?;
+    }
     for Staged { temporary, path, .. } in batch {
         temporary.persist(&path).map_err(|error| failed(&path)(error.error))?;
     }
     dirs.iter().try_for_each(|dir| disk::fsync_dir(dir).map_err(failed(dir)))
-}
-
-/// Syncs the temporary files, which lie in `dirs`. Linux can sync many at the cost of one.
-fn sync(batch: &[Staged], dirs: &[PathBuf]) -> Result<(), ClientError> {
-    #[cfg(target_os = "linux")]
-    if batch.len() > MAX_SINGLE_SYNCS {
-        let sync = |dir| Ok(rustix::fs::syncfs(File::open(dir)?)?);
-        return dirs.iter().try_for_each(|dir| sync(dir).map_err(failed(dir)));
-    }
-    let sync = |staged: &Staged| File::open(&staged.temporary)?.sync_all();
-    batch.iter().try_for_each(|staged| sync(staged).map_err(failed(&staged.path)))
 }
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> ClientError + Copy {

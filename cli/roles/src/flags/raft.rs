@@ -4,8 +4,9 @@ use std::{num::NonZeroU32, ops::RangeInclusive, time::Duration};
 
 use clap::Args;
 use dulse_master::MasterOptions;
+use dulse_shared::duration::parse_duration;
 
-use super::{parse_duration, parse_interval};
+use super::values::parse_interval;
 
 #[derive(Debug, Args)]
 pub struct RaftArgs {

@@ -13,7 +13,7 @@ use dulse_shared::{
 
 use crate::{
     cluster::boards::CodingSurvey,
-    topology::{Topology, VolumeServer, has_healthy_replica, host_of},
+    topology::{Topology, VolumeServer, has_healthy_replica, host_of, kernel_of},
 };
 
 /// The kind of failure domain: the unit that is assumed to fail as a whole.
@@ -35,7 +35,7 @@ impl DomainMap {
         for server in topology.alive() {
             let group = match scope {
                 DomainKind::Rack => (&*server.data_center, &*server.rack),
-                DomainKind::Disk => ("", server.kernel()),
+                DomainKind::Disk => ("", kernel_of(server)),
                 DomainKind::Server | DomainKind::Machine => ("", host_of(&server.url)),
             };
             groups.entry(group).or_default().push(server);

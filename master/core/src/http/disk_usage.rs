@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::Cluster,
-    topology::{VolumeServer, host_of},
+    topology::{VolumeServer, host_of, working_dirs},
 };
 
 /// The cluster's disk usage, with what only the pages need.
@@ -114,7 +114,7 @@ fn free_bytes(servers: &[&VolumeServer]) -> u64 {
 fn sum_file_systems(servers: &[&VolumeServer], figure: fn(&VolumeServer, usize) -> u64) -> u64 {
     let mut by_file_system = HashMap::new();
     for server in servers {
-        for (index, _, file_system) in server.working_dirs() {
+        for (index, _, file_system) in working_dirs(server) {
             by_file_system.insert(file_system, figure(server, index));
         }
     }

@@ -249,7 +249,8 @@ mod tests {
     }
 
     fn usable(placement: &str, servers: &[(&str, u64)]) -> u64 {
-        let (state, placement) = (ClusterState::default(), placement.parse().unwrap());
+        let state = ClusterState::default();
+        let placement = placement.parse().unwrap();
         UsableCapacity::of(&state, &topology(servers), placement, &DiskType::default()).bytes
     }
 
@@ -271,7 +272,8 @@ mod tests {
     #[test]
     fn a_volume_wastes_space_only_if_it_leaves_out_a_server_that_every_volume_needs() {
         let wasteful = |free_bytes: [u64; 3]| {
-            let (state, placement) = (ClusterState::default(), "001".parse().unwrap());
+            let state = ClusterState::default();
+            let placement = "001".parse().unwrap();
             let topology = topology(&free_bytes.map(|bytes| ("r", bytes)));
             let prices = Prices::of(&state, &topology, placement, &DiskType::default());
             [[1, 2], [1, 3], [2, 3]]

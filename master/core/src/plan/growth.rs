@@ -180,7 +180,8 @@ mod tests {
                 until_nearly_full_bytes: 90,
             };
             let disk = DiskId { server: server(1), device: 0 };
-            let writable = Writable::of((1..=volumes).map(|n| (with_space(n), disk, place(1))));
+            let writable =
+                Writable::of((1..=volumes).map(|n| (with_space(n), disk, place(1), 1 << 30)));
             let counts = writable.counts(&Default::default());
             expected_need_of(&writable, counts, expected)
         };
@@ -214,7 +215,7 @@ mod tests {
                 WritableVolume { id: volume(1), remaining_bytes: 1, until_nearly_full_bytes: 1 };
             Writable::of(servers.iter().map(|n| {
                 let place = ServerLocation { server: server(*n), ..(*place(1)).clone() };
-                (with_space, DiskId { server: server(*n), device: 0 }, Arc::new(place))
+                (with_space, DiskId { server: server(*n), device: 0 }, Arc::new(place), 1 << 30)
             }))
         };
         let idle = |state: &ClusterState, servers: &[u128]| {

@@ -238,7 +238,8 @@ fn fill(placement: &str, seed: u64) {
         assert_eq!(fleet.upload(uploads), uploads);
         for _ in 0..fleet.rng.random_range(1..=2) {
             let beside = &fleet.servers[fleet.rng.random_range(0..fleet.servers.len())];
-            let (data_center, rack) = (beside.data_center, beside.rack);
+            let data_center = beside.data_center;
+            let rack = beside.rack;
             let size = fleet.random_size();
             fleet.add(data_center, rack, size);
         }

@@ -8,10 +8,11 @@ use std::collections::HashMap;
 use dulse_shared::{
     capacity::Work,
     id::ServerId,
+    net::public_url::host_of,
     wire::{DirReport, DiskType},
 };
 
-use super::{VolumeServer, host_of, usable_bytes};
+use super::server::{VolumeServer, usable_bytes};
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum FileSystemId<'a> {
@@ -23,25 +24,23 @@ pub(crate) enum FileSystemId<'a> {
     Dir(ServerId, usize),
 }
 
-impl VolumeServer {
-    /// The scope in which the server's device numbers are unique: its boot id, or else its host.
-    pub(crate) fn kernel(&self) -> &str {
-        self.details.boot_id.as_deref().unwrap_or_else(|| host_of(&self.url))
-    }
+/// The scope in which a server's device numbers are unique: its boot id, or else its host.
+pub(crate) fn kernel_of(server: &VolumeServer) -> &str {
+    server.details.boot_id.as_deref().unwrap_or_else(|| host_of(&server.url))
+}
 
-    /// The data directories that have not failed, each with its index and its file system.
-    pub(crate) fn working_dirs(
-        &self,
-    ) -> impl Iterator<Item = (usize, &DirReport, FileSystemId<'_>)> {
-        let working = self.dirs.iter().enumerate().filter(|(_, dir)| dir.trouble.is_none());
-        working.map(|(index, dir)| {
-            let file_system = match self.file_systems.get(index) {
-                Some(&device) => FileSystemId::Device { kernel: self.kernel(), device },
-                None => FileSystemId::Dir(self.id, index),
-            };
-            (index, dir, file_system)
-        })
-    }
+/// A server's data directories that have not failed, each with its index and its file system.
+pub(crate) fn working_dirs(
+    server: &VolumeServer,
+) -> impl Iterator<Item = (usize, &DirReport, FileSystemId<'_>)> {
+    let working = server.dirs.iter().enumerate().filter(|(_, dir)| dir.trouble.is_none());
+    working.map(|(index, dir)| {
+        let file_system = match server.file_systems.get(index) {
+            Some(&device) => FileSystemId::Device { kernel: kernel_of(server), device },
+            None => FileSystemId::Dir(server.id, index),
+        };
+        (index, dir, file_system)
+    })
 }
 
 /// The servers with a working directory on each file system, once for each such directory.
@@ -50,7 +49,7 @@ pub(crate) fn users_by_file_system<'a>(
 ) -> HashMap<FileSystemId<'a>, Vec<ServerId>> {
     let mut users = HashMap::<_, Vec<_>>::new();
     for server in servers {
-        for (_, _, file_system) in server.working_dirs() {
+        for (_, _, file_system) in working_dirs(server) {
             users.entry(file_system).or_default().push(server.id);
         }
     }
@@ -66,7 +65,7 @@ pub(crate) fn free_shares<'a>(
     let servers: Vec<&VolumeServer> = servers.into_iter().collect();
     let users = users_by_file_system(servers.iter().copied());
     let free_bytes = |server: &'a VolumeServer| {
-        let dirs = server.working_dirs();
+        let dirs = working_dirs(server);
         let suited = dirs.filter(|(_, dir, _)| disk.is_none_or(|disk| dir.disk == *disk));
         let shares = suited.map(|(_, dir, file_system)| {
             usable_bytes(dir, Work::Placement) / users[&file_system].len() as u64

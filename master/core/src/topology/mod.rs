@@ -29,7 +29,7 @@ pub use change::TopologyChange;
 pub(crate) use copies::{DirectoryFacts, RefusedCopy};
 pub(crate) use details::ServerDetails;
 pub use dulse_shared::net::public_url::host_of;
-pub(crate) use file_systems::{free_shares, users_by_file_system};
+pub(crate) use file_systems::{free_shares, kernel_of, users_by_file_system, working_dirs};
 pub(crate) use server::{
     DeathCause, SILENCE_LIMIT, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
 };

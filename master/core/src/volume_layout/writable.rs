@@ -149,15 +149,13 @@ impl WritableBuilder {
 }
 
 impl Writable {
-    /// Server `n` has `n` GiB free.
+    /// Each volume comes with its primary's disk, location and free bytes.
     #[cfg(test)]
     pub fn of(
-        volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>)>,
+        volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>, u64)>,
     ) -> Self {
         let mut builder = WritableBuilder::default();
-        for (volume, id, place) in volumes {
-            let number = (1..).zip(1..).find(|(n, _)| crate::testing::server(*n) == id.server);
-            let server_free_bytes = number.map_or(0, |(_, number): (_, u64)| number << 30);
+        for (volume, id, place, server_free_bytes) in volumes {
             builder.push(volume, PrimaryDisk { id, place, server_free_bytes });
         }
         builder.finish()
@@ -339,14 +337,20 @@ mod tests {
     use super::*;
     use crate::testing::{place, server, volume};
 
-    /// Volumes, each with its remaining space, its server and its disk.
+    /// Volumes, each with its remaining space, its server and its disk. Server `n` has `n` GiB
+    /// free.
     fn writable(volumes: &[(u32, u64, u128, u64)]) -> Writable {
         Writable::of(volumes.iter().map(|(n, remaining_bytes, of, device)| {
             let id = volume(*n);
             let remaining_bytes = *remaining_bytes;
             let volume =
                 WritableVolume { id, remaining_bytes, until_nearly_full_bytes: remaining_bytes };
-            (volume, DiskId { server: server(*of), device: *device }, place(*of))
+            (
+                volume,
+                DiskId { server: server(*of), device: *device },
+                place(*of),
+                (*of as u64) << 30,
+            )
         }))
     }
 

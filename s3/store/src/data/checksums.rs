@@ -9,6 +9,12 @@ use crate::{
     protocol::sha256::Sha256,
 };
 
+/// The ETag and the checksums of a body.
+pub(super) struct Digests {
+    pub(super) etag: String,
+    pub(super) checksums: Checksums,
+}
+
 pub const ALGORITHMS: [&str; 5] = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
 
 /// Computes several checksums in one pass.

@@ -9,8 +9,9 @@ use dulse_shared::wire::FeatureLevel;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{
+    checksums::Digests,
     fids::NewNeedle,
-    ingest::{CONCURRENT_PIECES, Digests, store_needle},
+    needle_write::{CONCURRENT_PIECES, store_needle},
     needles::{NeedleBody, StoredNeedle},
     read::mismatch,
     record::Record,

@@ -12,6 +12,7 @@ pub(crate) mod fids;
 pub mod http_needles;
 pub mod ingest;
 mod late_checksums;
+mod needle_write;
 pub mod needles;
 pub mod part_location;
 pub mod read;
