@@ -1,14 +1,10 @@
 //! An upload link stores one file within its limits, and permits nothing else.
 
-use std::{
-    collections::BTreeSet,
-    sync::Barrier,
-    thread,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeSet, sync::Barrier, thread, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use dulse_client::{Client, LinkOptions};
+use dulse_shared::clock::Clock;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 use ring::hmac;
@@ -141,7 +137,7 @@ fn a_link_that_cannot_be_honoured_is_refused() {
     );
 
     let (fid, _) = link(&server, "expires=1m");
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let now = Clock::System.wall_secs();
     let put = |claims| {
         send(
             Method::PUT,

@@ -361,7 +361,7 @@ impl Tables {
         needle: usize,
         found: Option<u8>,
     ) -> Option<u32> {
-        let what = found.map_or(99, |write| write);
+        let what = found.unwrap_or(99);
         self.observe(monitor, u8::try_from(needle).unwrap(), what, |monitors| {
             monitors[needle].read(found.map(|write| Some(usize::from(write))))
         })

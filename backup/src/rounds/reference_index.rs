@@ -26,7 +26,10 @@ fn key_of(fid: &Fid) -> String {
 }
 
 fn encode(key: String, cookies: &[Cookie]) -> io::Result<Line> {
-    Ok((key, Some(serde_json::to_string(cookies)?.into()).filter(|_| !cookies.is_empty())))
+    if cookies.is_empty() {
+        return Ok((key, None));
+    }
+    Ok((key, Some(serde_json::to_string(cookies)?.into())))
 }
 
 fn decode(volume: VolumeId, row_key: &str, value: &str) -> io::Result<Vec<Fid>> {

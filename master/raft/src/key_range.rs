@@ -111,7 +111,7 @@ impl KeyRange {
             let end = next.max(at_least).checked_add(count)?;
             (range.term == term && end <= range.end).then_some(end)
         };
-        let taken = range.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after);
+        let taken = range.next.try_update(Ordering::Relaxed, Ordering::Relaxed, after);
         taken.ok().map(|next| next.max(at_least))
     }
 

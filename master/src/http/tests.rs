@@ -94,7 +94,7 @@ async fn start_vacuum(
 
 async fn vacuum_report(State(fake): State<Arc<FakeVolumeServer>>) -> Response {
     let fails = |left: u32| left.checked_sub(1);
-    if fake.failing_looks.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
+    if fake.failing_looks.try_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
         return (StatusCode::SERVICE_UNAVAILABLE, "not now").into_response();
     }
     let report = match fake.looks.fetch_sub(1, Ordering::SeqCst) {
@@ -119,16 +119,16 @@ async fn create(
 ) -> Response {
     assert_eq!(body.cluster, cluster());
     let fails = |left: u32| left.checked_sub(1);
-    if fake.joining.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
+    if fake.joining.try_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
         let body = json!({"error": "not joined yet", "code": "not_ready"});
         return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
     }
-    if fake.full.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
+    if fake.full.try_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
         let body = json!({"error": "no space", "code": "volume_full"});
         return (StatusCode::INSUFFICIENT_STORAGE, Json(body)).into_response();
     }
     let failing = &fake.failing_creations;
-    if failing.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
+    if failing.try_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
         return (StatusCode::INTERNAL_SERVER_ERROR, "no").into_response();
     }
     let report = report_of(&body.config);
@@ -150,7 +150,7 @@ async fn upload(State(fake): State<Arc<FakeVolumeServer>>, request: Request<Body
         body,
     });
     let left = |left: usize| left.checked_sub(1);
-    if fake.refusals.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
+    if fake.refusals.try_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
         let body = json!({"error": "volume is read-only", "code": "volume_read_only"});
         return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
     }

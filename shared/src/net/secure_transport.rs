@@ -46,7 +46,7 @@ pub(super) struct SecureTransport {
     turns: Semaphore,
 }
 
-type HandshakeFailure = (io::Error, Option<WriteLimited<BudgetedStream>>);
+type HandshakeFailure = (io::Error, Option<Box<WriteLimited<BudgetedStream>>>);
 
 impl SecureTransport {
     pub(super) fn with_members(identity: &ClusterIdentity) -> Self {
@@ -74,13 +74,13 @@ impl SecureTransport {
             let _ = stream.write_all(PLAIN_HTTP).await;
             return Err((
                 io::Error::other("the client sent plain text to a TLS port"),
-                Some(stream),
+                Some(Box::new(stream)),
             ));
         }
         let turn = self.turns.acquire().await;
         let _turn = turn.map_err(|error| (io::Error::other(error), None))?;
         let accepting = self.acceptor.accept(WriteLimited::tcp(stream, write_limit));
-        accepting.into_fallible().await.map_err(|(error, stream)| (error, Some(stream)))
+        accepting.into_fallible().await.map_err(|(error, stream)| (error, Some(Box::new(stream))))
     }
 
     fn log_refusal(&self, address: IpAddr, error: &io::Error) {
@@ -113,7 +113,7 @@ impl SecureTransport {
                 self.log_refusal(address, &error);
                 if let Some(stream) = stream {
                     // The connection is dropped whatever the outcome.
-                    let _ = timeout(CLOSE_LIMIT, close(stream)).await;
+                    let _ = timeout(CLOSE_LIMIT, close(*stream)).await;
                 }
             }
             Err(_) => {

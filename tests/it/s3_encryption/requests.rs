@@ -34,7 +34,7 @@ fn scenario_every_mode_serves_ranges_parts_checksums_and_copies() {
         assert_eq!(read.text(), "hello");
         for answer in [put, read] {
             for (name, value) in sse.iter().chain([&HELLO_CRC32]) {
-                let expected = Some(*value).filter(|_| !name.ends_with("customer-key"));
+                let expected = if name.ends_with("customer-key") { None } else { Some(*value) };
                 assert_eq!(answer.header(name).as_deref(), expected, "{name}");
             }
             assert_eq!(answer.header("etag").as_deref() == Some(HELLO_MD5), sse != SSE_C);

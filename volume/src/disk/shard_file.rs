@@ -120,7 +120,7 @@ impl ShardFile {
     pub(crate) fn read(&self, pages: Range<u64>) -> io::Result<Vec<u8>> {
         let mut bytes = self.buffer(&pages)?;
         if read_exact_at(&*self.file, &mut bytes, pages.start * PAGE).is_err() {
-            for (page, bytes) in pages.zip(bytes.chunks_exact_mut(PAGE_BYTES)) {
+            for (page, bytes) in pages.zip(bytes.as_chunks_mut::<PAGE_BYTES>().0) {
                 if read_exact_at(&*self.file, bytes, page * PAGE).is_err() {
                     mark_lost(self.id, page, bytes);
                 }

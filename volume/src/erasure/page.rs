@@ -19,7 +19,7 @@ fn checksum(shard: ShardId, page: u64, payload: &[u8]) -> [u8; 4] {
 
 /// Writes the checksums of consecutive pages, of which the first has the number `first`.
 pub(crate) fn seal(shard: ShardId, first: u64, pages: &mut [u8]) {
-    for (page, bytes) in (first..).zip(pages.chunks_exact_mut(PAGE_BYTES)) {
+    for (page, bytes) in (first..).zip(pages.as_chunks_mut::<PAGE_BYTES>().0) {
         let (payload, stored) = bytes.split_at_mut(PAYLOAD_BYTES);
         stored.copy_from_slice(&checksum(shard, page, payload));
     }
@@ -34,11 +34,11 @@ pub(crate) fn mark_lost(shard: ShardId, page: u64, bytes: &mut [u8]) {
 
 /// The numbers of the pages that do not verify, in ascending order.
 pub(crate) fn corrupt_pages(shard: ShardId, first: u64, pages: &[u8]) -> Vec<u64> {
-    let is_corrupt = |(page, bytes): &(u64, &[u8])| {
+    let is_corrupt = |(page, bytes): &(u64, &[u8; PAGE_BYTES])| {
         let (payload, stored) = bytes.split_at(PAYLOAD_BYTES);
         stored != checksum(shard, *page, payload)
     };
-    let pages = (first..).zip(pages.chunks_exact(PAGE_BYTES));
+    let pages = (first..).zip(pages.as_chunks::<PAGE_BYTES>().0);
     pages.filter(is_corrupt).map(|(page, _)| page).collect()
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct ShardChecksum(pub(crate) u32);
 
 impl ShardChecksum {
     pub(crate) fn append(&mut self, pages: &[u8]) {
-        for page in pages.chunks_exact(PAGE_BYTES) {
+        for page in pages.as_chunks::<PAGE_BYTES>().0 {
             self.0 = append_crc(self.0, &page[PAYLOAD_BYTES..]);
         }
     }

@@ -199,7 +199,7 @@ impl BaseReader {
             }
             let mut skip = extent.skip;
             let mut left = extent.len;
-            for page in pages.bytes.chunks_exact(PAGE_BYTES) {
+            for page in pages.bytes.as_chunks::<PAGE_BYTES>().0 {
                 let len = left.min(PAYLOAD_BYTES - skip);
                 let (part, rest) = unfilled.split_at_mut(len);
                 part.copy_from_slice(&page[skip..skip + len]);
@@ -319,7 +319,8 @@ impl BaseReader {
         let mut bytes = vec![0; (pages.end - pages.start) as usize * PAGE_BYTES];
         let mut corrupt = Vec::new();
         let mut coder = None;
-        for (index, (page, output)) in pages.zip(bytes.chunks_exact_mut(PAGE_BYTES)).enumerate() {
+        for (index, (page, output)) in pages.zip(bytes.as_chunks_mut::<PAGE_BYTES>().0).enumerate()
+        {
             let having = found.iter().filter(|shard| shard.has(page));
             let (mut sources, mut inputs): (Vec<usize>, Vec<&[u8]>) = having
                 .map(|shard| (shard.number, &shard.bytes[index * PAGE_BYTES..][..PAGE_BYTES]))

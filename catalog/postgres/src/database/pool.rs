@@ -115,7 +115,7 @@ impl Pool {
     /// one.
     fn shrink(&self, permit: OwnedSemaphorePermit) -> Result<(), OwnedSemaphorePermit> {
         let smaller = |size: usize| (size > 1).then(|| size - 1);
-        match self.0.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, smaller) {
+        match self.0.size.try_update(Ordering::Relaxed, Ordering::Relaxed, smaller) {
             Ok(_) => permit.forget(),
             Err(_) => return Err(permit),
         }

@@ -15,7 +15,7 @@ use dulse_shared::id::Fid;
 /// The maximum size of a file of fids, which is read whole. Two million fids fit.
 const MAX_LIST_BYTES: u64 = 64 << 20;
 const COLUMN: &str = "fid";
-const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
+const DELIMITERS: [u8; 3] = *b",;\t";
 
 pub(super) fn read_fids(path: &Path) -> Result<Vec<Fid>, String> {
     let mut bytes = Vec::new();

@@ -23,7 +23,7 @@ const MAX_MISSES: u32 = 3;
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut prober = Prober { cluster, peers, misses: BTreeMap::new() };
     let mut last_signs = None;
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         let is_confirming = prober.misses.values().any(|&misses| misses > 0);
         let pause =
             if is_confirming { INTERVAL } else { prober.cluster.clock.until_tick(INTERVAL) };

@@ -58,7 +58,7 @@ pub(crate) async fn probe_newcomer(
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut misses = HashMap::new();
     let mut pause = INTERVAL;
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         // A failed probe is confirmed only after a whole pause.
         let is_confirming = !misses.is_empty();
         tokio::time::sleep(if is_confirming { pause } else { cluster.clock.until_tick(pause) })

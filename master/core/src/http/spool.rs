@@ -163,8 +163,7 @@ impl ClaimedFile {
         let limit = space.free_bytes.saturating_sub(spared) / FREE_SPACE_DIVISOR;
         let more = bytes.saturating_sub(self.claimed_bytes.load(Ordering::Relaxed));
         let grown = |all: u64| all.checked_add(more).filter(|all| *all <= limit);
-        if self.dir.claimed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err()
-        {
+        if self.dir.claimed_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err() {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough free space"));
         }
         self.claimed_bytes.fetch_add(more, Ordering::Relaxed);

@@ -124,8 +124,10 @@ impl RefusedCopies {
     /// Finds another copy of the same directory that has more of its history than `copy`.
     pub(crate) fn newer_than(&self, copy: &RefusedCopy) -> Option<&RefusedCopy> {
         // A copy with outdated volumes does not report its true roster generation.
-        let generation =
-            Some(copy.claim.generation).filter(|_| copy.facts.outdated_volumes.is_empty())?;
+        if !copy.facts.outdated_volumes.is_empty() {
+            return None;
+        }
+        let generation = copy.claim.generation;
         self.iter().find(|other| other.server == copy.server && other.claim.generation > generation)
     }
 

@@ -42,7 +42,7 @@ impl ExpectedBytes {
             Some(period << TIME_SHIFT | sum)
         };
         // It cannot fail, because `added` always returns `Some`.
-        let _ = self.slot(volume).fetch_update(Ordering::Relaxed, Ordering::Relaxed, added);
+        let _ = self.slot(volume).try_update(Ordering::Relaxed, Ordering::Relaxed, added);
     }
 
     /// The estimated bytes that were assigned to a volume but are not in its reported size yet.

@@ -3,15 +3,12 @@
 //! redb's reads ignore its page checksums, and row checksums detect neither a corrupt child pointer
 //! nor a lost write. This back end therefore has checksums of its own (`page_checksums`).
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
 };
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::page_checksums::PageChecksums;
 
@@ -33,11 +30,11 @@ impl<B> CheckedFile<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for CheckedFile<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out).inspect_err(|_| self.checksums.note_damage())?;
         if !self.checksums.verify(offset, out) {
             // Return zeros, which invalidate only this page. After an error, redb would refuse
@@ -47,16 +44,16 @@ impl<B: StorageBackend> StorageBackend for CheckedFile<B> {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.unsynced_bytes.store(0, Ordering::Relaxed);
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if offset == 0 {
             self.checksums.prepare_header(data);
         }
@@ -68,7 +65,7 @@ impl<B: StorageBackend> StorageBackend for CheckedFile<B> {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 }

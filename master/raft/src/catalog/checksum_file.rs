@@ -121,7 +121,7 @@ impl ChecksumFile {
     /// Durably empties the file.
     pub(super) fn discard(self) -> io::Result<()> {
         self.file.set_len(0)?;
-        self.file.sync_data()
+        Ok(self.file.sync_data()?)
     }
 }
 
@@ -160,7 +160,8 @@ impl Cursor<'_> {
     }
 
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<()> {
-        self.file.read(self.position.offset, bytes).map_err(|error| match error.kind() {
+        let read = self.file.read(self.position.offset, bytes).map_err(io::Error::from);
+        read.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => invalid("it lacks the catalog's last commit"),
             _ => error,
         })?;
@@ -213,7 +214,7 @@ impl Cursor<'_> {
         let crc = self.position.crc;
         self.write(&crc.to_le_bytes())?;
         self.position.crc = crc;
-        self.file.sync_data()
+        Ok(self.file.sync_data()?)
     }
 }
 

@@ -7,6 +7,7 @@ use dulse_shared::{
     platform::read_cached,
 };
 use parking_lot::Mutex;
+use redb::{BackendError, StorageBackend};
 
 /// How long after a miss further ones are expected.
 const RECENT: Duration = Duration::from_secs(10);
@@ -45,32 +46,32 @@ impl DiskFile {
     }
 }
 
-impl redb::StorageBackend for DiskFile {
-    fn len(&self) -> io::Result<u64> {
+impl StorageBackend for DiskFile {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.file.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if (self.read_cached)(&self.file, out, offset) {
             return Ok(());
         }
         *self.misses.0.lock() = Some(Clock::System.boot());
-        self.file.read_exact_at(out, offset)
+        Ok(self.file.read_exact_at(out, offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.file.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.file.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.file.write_all_at(data, offset)?)
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.file.unlock()
+    fn close(&self) -> Result<(), BackendError> {
+        Ok(self.file.unlock()?)
     }
 }

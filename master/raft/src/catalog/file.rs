@@ -12,8 +12,8 @@ use std::{io, ops::Bound, sync::Arc};
 use dulse_catalog::checksum::{Digest, row_checksum};
 use dulse_shared::wire::{FeatureLevel, Row};
 use redb::{
-    ReadOnlyTable, ReadTransaction, ReadableTableMetadata, TableDefinition, TableError,
-    WriteTransaction,
+    ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition,
+    TableError, WriteTransaction,
 };
 
 use super::corruption::{corrupt, failed, guarded};
@@ -199,7 +199,7 @@ impl Table {
     pub(super) fn range(&self, from: Bound<&str>, to: Bound<&str>) -> io::Result<Range> {
         Ok(Range(match self {
             Self::Plain(table) => {
-                Box::new(table.range::<&str>((from, to)).map_err(failed)?.map(|entry| {
+                Box::new(table.range_owned((from, to)).map_err(failed)?.map(|entry| {
                     let (key, stored) = entry.map_err(failed)?;
                     let (revision, value) = stored.value();
                     let row = Row { revision, value: value.into() };
@@ -208,7 +208,7 @@ impl Table {
             }
             Self::Checksummed(table) => {
                 let bounds = (from.map(str::as_bytes), to.map(str::as_bytes));
-                Box::new(table.range::<&[u8]>(bounds).map_err(failed)?.map(|entry| {
+                Box::new(table.range_owned(bounds).map_err(failed)?.map(|entry| {
                     let (key, stored) = entry.map_err(failed)?;
                     Ok(decode(key.value(), stored.value()))
                 }))

@@ -6,6 +6,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
+use redb::{BackendError, StorageBackend};
 
 use super::page_checksums::PageChecksums;
 
@@ -35,19 +36,19 @@ impl ShadowFile {
         *self.0.lock() = None;
     }
 
-    fn with<T>(&self, access: impl FnOnce(&mut Attached) -> T) -> io::Result<T> {
+    fn with<T>(&self, access: impl FnOnce(&mut Attached) -> T) -> Result<T, BackendError> {
         self.0.lock().as_mut().map(access).ok_or_else(|| {
-            io::Error::other("cannot access the catalog file: it was already closed")
+            io::Error::other("cannot access the catalog file: it was already closed").into()
         })
     }
 }
 
-impl redb::StorageBackend for ShadowFile {
-    fn len(&self) -> io::Result<u64> {
+impl StorageBackend for ShadowFile {
+    fn len(&self) -> Result<u64, BackendError> {
         self.with(|attached| attached.len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.with(|attached| {
             // After an I/O error redb refuses every read. Zeros make only this page invalid.
             if attached.file.read_exact_at(out, offset).is_err() {
@@ -70,15 +71,15 @@ impl redb::StorageBackend for ShadowFile {
         })
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.with(|attached| attached.len = len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.with(|_| ())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.with(|attached| attached.writes.push((offset, data.to_vec())))
     }
 }

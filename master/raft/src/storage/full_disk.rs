@@ -173,12 +173,13 @@ impl<B: StorageBackend> RetryingFile<B> {
 
     fn apply(&self, change: &Change) -> io::Result<()> {
         match change {
-            Change::Write { offset, data } => self.file.write(*offset, data),
-            Change::SetLen(len) => self.file.set_len(*len),
+            Change::Write { offset, data } => self.file.write(*offset, data)?,
+            Change::SetLen(len) => self.file.set_len(*len)?,
         }
+        Ok(())
     }
 
-    fn apply_and_keep(&self, full_disk: &FullDisk, change: Change) -> io::Result<()> {
+    fn apply_and_keep(&self, full_disk: &FullDisk, change: Change) -> Result<(), BackendError> {
         full_disk.retry(|| full_disk.progress().write(|| self.apply(&change)))?;
         self.unsynced.lock().push(change);
         Ok(())
@@ -186,14 +187,14 @@ impl<B: StorageBackend> RetryingFile<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for RetryingFile<B> {
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         match self.retries.0.get() {
             Some(full_disk) => self.apply_and_keep(full_disk, Change::SetLen(len)),
             None => self.file.set_len(len),
         }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         match self.retries.0.get() {
             Some(full_disk) => {
                 self.apply_and_keep(full_disk, Change::Write { offset, data: data.to_vec() })
@@ -202,7 +203,7 @@ impl<B: StorageBackend> StorageBackend for RetryingFile<B> {
         }
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let Some(full_disk) = self.retries.0.get() else {
             return self.file.sync_data();
         };
@@ -212,19 +213,20 @@ impl<B: StorageBackend> StorageBackend for RetryingFile<B> {
             if std::mem::replace(&mut is_retry, true) {
                 unsynced.iter().try_for_each(|change| self.apply(change))?;
             }
-            full_disk.progress().sync(|| self.file.sync_data())
-        })
+            full_disk.progress().sync(|| self.file.sync_data().map_err(io::Error::from))
+        })?;
+        Ok(())
     }
 
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
@@ -260,7 +262,7 @@ impl<B: StorageBackend> StorageBackend for RetryingFile<B> {
 #[cfg(test)]
 mod tests {
     use rand::{RngExt, SeedableRng, rngs::SmallRng};
-    use redb::{ReadableDatabase, TableDefinition};
+    use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 
     use super::*;
     use crate::storage::simulated_file::{Handle, Operation, SimulatedFile};
@@ -275,30 +277,30 @@ mod tests {
     }
 
     impl Filling {
-        fn as_full(&self, result: io::Result<()>) -> io::Result<()> {
+        fn as_full(&self, result: Result<(), BackendError>) -> Result<(), BackendError> {
             self.failures.fetch_add(result.is_err().into(), Ordering::Relaxed);
-            result.map_err(|_| io::ErrorKind::StorageFull.into())
+            result.map_err(|_| io::Error::from(io::ErrorKind::StorageFull).into())
         }
     }
 
     impl StorageBackend for Filling {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.file.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.file.read(offset, out)
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.as_full(self.file.set_len(len))
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.as_full(self.file.sync_data())
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             self.as_full(self.file.write(offset, data))
         }
     }

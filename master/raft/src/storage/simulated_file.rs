@@ -13,7 +13,7 @@ use std::{io, sync::Arc};
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// The size of a sector, which a disk writes completely or not at all.
 const SECTOR_BYTES: usize = 512;
@@ -328,24 +328,24 @@ impl Change {
 }
 
 impl StorageBackend for Handle {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.state()?.cache.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let mut state = self.state()?;
         state.begin(Operation::Read)?;
         let offset = usize::try_from(offset).unwrap();
         let held = state.cache.get(offset..offset + out.len());
-        out.copy_from_slice(held.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(held.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(Operation::SetLen, Change::SetLen(usize::try_from(len).unwrap()))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(Operation::SetLen, Change::SetLen(usize::try_from(len).unwrap()))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut state = self.state()?;
         let was_off = state.is_off;
         let begun = state.begin(Operation::Sync);
@@ -355,11 +355,11 @@ impl StorageBackend for Handle {
             Err(_) if state.is_off || was_off => {}
             Err(_) => state.settle(),
         }
-        begun
+        Ok(begun?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let offset = usize::try_from(offset).unwrap();
-        self.change(Operation::Write, Change::Write { offset, bytes: data.to_vec() })
+        Ok(self.change(Operation::Write, Change::Write { offset, bytes: data.to_vec() })?)
     }
 }

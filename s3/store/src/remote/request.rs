@@ -177,7 +177,7 @@ fn canonical_headers(headers: &HeaderMap) -> (String, Vec<u8>) {
     names.sort_unstable();
     let mut lines = Vec::new();
     for name in &names {
-        lines.extend(name.bytes().chain([b':']));
+        lines.extend(name.bytes().chain(*b":"));
         append_values(&mut lines, headers, name);
         lines.push(b'\n');
     }

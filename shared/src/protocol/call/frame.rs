@@ -92,7 +92,7 @@ impl Encoder<Frame> for FrameCodec {
 /// value, because the encoding has no field names.
 pub fn encode(message: &(impl Serialize + ?Sized)) -> Result<Bytes, Problem> {
     let failed = |error| Problem::new(Code::Internal, format!("cannot encode a message: {error}"));
-    postcard::to_stdvec(message).map(Bytes::from).map_err(failed)
+    postcard::to_vec(message).map(Bytes::from).map_err(failed)
 }
 
 pub fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {

@@ -151,7 +151,7 @@ impl Outbox {
 /// Increments `count` unless it has reached `limit`. Returns whether it did.
 fn reserve(count: &AtomicUsize, limit: usize) -> bool {
     let next = |count| (count < limit).then_some(count + 1);
-    count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+    count.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
 }
 
 #[cfg(test)]

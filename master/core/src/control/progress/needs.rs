@@ -102,7 +102,7 @@ impl Inputs<'_> {
         need.is_deferred = awaited_member(config, state, topology, self.now_secs).is_some();
         let target = repaired.or_else(|| topology.staged.targets.get(&id).copied());
         let Some(target) = target.and_then(|id| topology.server(id)) else { return };
-        need.target = Some(target.id).filter(|_| !topology.staged.paused.contains(&id));
+        need.target = if topology.staged.paused.contains(&id) { None } else { Some(target.id) };
         need.is_unreported = target.details.copies.is_none();
         let received_bytes = target.details.copy_state(id).and_then(|copy| copy.received_bytes);
         let stored_bytes = || Some(target.volumes.get(&id)?.size_bytes);

@@ -11,7 +11,7 @@ use std::{
 };
 
 use dulse_shared::wire::{Commit, FeatureLevel};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use crate::{
     catalog::{
@@ -48,24 +48,24 @@ impl Metered {
 }
 
 impl StorageBackend for Metered {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.1.read_bytes.fetch_add(out.len(), Ordering::Relaxed);
         self.0.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.powered()?.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.powered()?.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.powered()?.write(offset, data)
     }
 }

@@ -149,7 +149,7 @@ impl Database {
         create_dir(dir).map_err(|source| unwritable(dir, source))?;
         let path = dir.join(DATABASE_FILE);
         let file = open_file(&path).map_err(|source| unwritable(&path, source))?;
-        let backend = FileBackend::new(file).map_err(|error| refused(&path, error.into()))?;
+        let backend = FileBackend::new(file);
         let pinned = PinnedPath::new(&path).map_err(|source| unwritable(&path, source))?;
         Ok(Self { pinned: Some(pinned), ..Self::open_on(backend, path)? })
     }
@@ -376,8 +376,7 @@ fn put<T: serde::Serialize>(
 fn put_snapshot(write: &WriteTransaction, snapshot: &[u8]) -> Result<(), redb::Error> {
     let meta = write.open_table(META)?;
     let mut others = Vec::new();
-    for item in meta.range(..SNAPSHOT)?.chain(meta.range::<&str>((Excluded(SNAPSHOT), Unbounded))?)
-    {
+    for item in meta.range(..SNAPSHOT)?.chain(meta.range((Excluded(SNAPSHOT), Unbounded))?) {
         let (key, value) = item?;
         others.push((key.value().to_owned(), value.value().to_vec()));
     }

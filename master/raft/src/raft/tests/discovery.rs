@@ -266,8 +266,8 @@ async fn a_lone_master_grows_to_three_and_shrinks_again() {
     assert!(keys.start >= next);
     next = keys.end;
     // The leader takes the two others out, and is by itself again.
-    for n in 0..2 {
-        masters[2].raft.members.remove(&place.addresses[n]).await.unwrap();
+    for address in &place.addresses[..2] {
+        masters[2].raft.members.remove(address).await.unwrap();
     }
     let gone = masters[2].raft.members.remove(&place.addresses[0]).await.unwrap_err();
     assert!(gone.message.contains("is not a master of this"), "{gone}");

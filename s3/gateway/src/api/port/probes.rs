@@ -48,7 +48,10 @@ pub(in crate::api) async fn respond(
     metrics: Option<&Metrics>,
     head: &Head,
 ) -> Option<Response> {
-    let path = Some(head.uri.path()).filter(|_| !head.is_virtual_hosted)?;
+    if head.is_virtual_hosted {
+        return None;
+    }
+    let path = head.uri.path();
     if is_minio_api(path)
         && !admin.is_minio_route(head)
         && admin.is_for_minio(gateway, head).await == Ok(true)

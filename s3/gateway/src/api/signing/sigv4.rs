@@ -201,7 +201,7 @@ impl<'a> Signature<'a> {
     fn canonical_headers(&self, head: &Head, other_host: Option<&str>) -> Vec<u8> {
         let mut lines = Vec::with_capacity(256);
         for name in &self.signed_headers {
-            lines.extend(name.bytes().chain([b':']));
+            lines.extend(name.bytes().chain(*b":"));
             match other_host {
                 Some(host) if *name == "host" => lines.extend(host.bytes()),
                 _ => append_values(&mut lines, &head.headers, name),
