@@ -2,16 +2,21 @@
 
     scripts/check upload-link
 
-Exit 1 if the upload fails, or if the link then replaces or deletes the file. Needs chromium, chromedriver and nginx.
+Exit 1 if the upload fails, if the link then replaces or deletes the file, if a thumbnail's colours differ from those
+of its Display P3 original, or if one of 150 concurrent thumbnails fails. Needs chromium, chromedriver and nginx.
 """
 
+import base64
 import contextlib
+import json
 import os
 import re
 import secrets
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from browser import Browser
 from dulse_process import Dulse
@@ -43,6 +48,21 @@ const requests = [link, direct + path].flatMap(url => [
     fetch(url, {method: 'PUT', body: other}), fetch(url, {method: 'DELETE'})]);
 return Promise.all(requests).then(responses => responses.map(response => response.status));
 """
+DRAW_PHOTO = """
+const [type] = arguments, canvas = new OffscreenCanvas(3000, 2000);
+const context = canvas.getContext('2d', {colorSpace: 'display-p3'});
+context.fillStyle = 'color(display-p3 0.82 0.22 0.2)';
+context.fillRect(0, 0, 3000, 2000);
+return canvas.convertToBlob({type}).then(photo => photo.bytes()).then(bytes => bytes.toBase64());
+"""
+COLOUR = """
+const image = Object.assign(new Image(), {src: arguments[0]});
+return image.decode().then(() => {
+    const context = new OffscreenCanvas(1, 1).getContext('2d');
+    context.drawImage(image, 0, 0, 1, 1);
+    return [...context.getImageData(0, 0, 1, 1).data];
+});
+"""
 
 
 def file_of_guide(name: str, ports: dict[int, int]) -> str:
@@ -67,6 +87,27 @@ def upload_and_misuse(browser: Browser, site: str, server: Dulse) -> None:
     say("the link neither replaces nor deletes the file, through nginx or directly")
 
 
+def store(server: Dulse, photo: bytes, media_type: str) -> str:
+    answer = request(server.master, "POST", "/submit", photo, {"Content-Type": media_type})[2]
+    return str(json.loads(answer)["fid"])
+
+
+def compare_thumbnails(browser: Browser, site: str, server: Dulse) -> None:
+    for media_type in ("image/png", "image/webp", "image/jpeg"):
+        photo = base64.b64decode(browser.run(DRAW_PHOTO, media_type))
+        fid = store(server, photo, media_type)
+        original, thumbnail = (browser.run(COLOUR, f"/{place}/{fid}") for place in ("files", "thumbnails"))
+        if any(abs(first - second) > 4 for first, second in zip(original, thumbnail, strict=True)):
+            raise ScriptError(f"the colour {original} of an {media_type} is {thumbnail} in its thumbnail")
+        say(f"Chromium shows an {media_type} as {original}, and its thumbnail as {thumbnail}")
+    fids = [store(server, photo, media_type) for _ in range(150)]
+    with ThreadPoolExecutor(len(fids)) as threads:
+        statuses = set(threads.map(lambda fid: request(urlsplit(site).netloc, "GET", f"/thumbnails/{fid}")[0], fids))
+    if statuses != {200}:
+        raise ScriptError(f"concurrent thumbnails got the statuses {statuses}")
+    say(f"{len(fids)} concurrent thumbnails arrive through the guide's nginx")
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")) as name, contextlib.chdir(name):
         scratch = Path.cwd()
@@ -89,6 +130,7 @@ def main() -> None:
         ):
             nginx.wait_until("the site responds", lambda: responds(site))
             upload_and_misuse(browser, site, server)
+            compare_thumbnails(browser, site, server)
 
 
 if __name__ == "__main__":

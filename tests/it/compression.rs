@@ -1,4 +1,4 @@
-//! Compression saves space, and no client can tell.
+//! Compression saves space, and changes no response but those to browsers.
 
 pub mod browsers;
 mod differential;

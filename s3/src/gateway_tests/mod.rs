@@ -6,6 +6,7 @@ mod admission;
 mod audit;
 mod can_i;
 mod credentials;
+mod declarations;
 mod evasion;
 mod events;
 mod fixture;

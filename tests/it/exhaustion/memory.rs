@@ -6,9 +6,12 @@ use std::{
     time::Duration,
 };
 
+use reqwest::Method;
+
 use crate::{
     harness::{Role, Server, dulse, run},
-    needles::body,
+    http::send,
+    needles::{assign, body, text},
     s3_protocol::store::{FIRST_PART, Store, refused},
 };
 
@@ -127,4 +130,29 @@ fn scenario_the_gateway_and_the_volume_server_of_a_process_hold_an_upload_only_o
     let growth_bytes = status_bytes(&store.server, "VmHWM") - resident_bytes;
     assert!(growth_bytes < UPLOADS * data.len() * 3 / 2, "{} MiB", growth_bytes >> 20);
     assert!(store.caller.get("/bucket/0").body == data);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "scenario"]
+fn scenario_stalled_readers_of_text_take_no_more_memory_than_those_of_plain_files() {
+    let growth_bytes = |data: Vec<u8>| {
+        let server = Server::builder().env("DULSE_MEMORY_LIMIT", "64MB").start();
+        let url = assign(&server).url;
+        assert_eq!(send(Method::PUT, &url, &[], data).status, 201);
+        let (host, fid) = url.trim_start_matches("http://").split_once('/').unwrap();
+        let resident_bytes = status_bytes(&server, "RssAnon");
+        let stalled_reader = |_| {
+            let mut stream = TcpStream::connect(host).unwrap();
+            stream.set_read_timeout(Some(LIMIT)).unwrap();
+            write!(stream, "GET /{fid} HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
+            stream.read_exact(&mut [0]).unwrap();
+            stream
+        };
+        let _readers: Vec<_> = (0..400).map(stalled_reader).collect();
+        status_bytes(&server, "RssAnon").saturating_sub(resident_bytes)
+    };
+    let plain = growth_bytes(body(1, 12 << 20));
+    let compressed = growth_bytes(text(1, 12 << 20));
+    assert!(compressed < plain + (16 << 20), "{} and {} MiB", compressed >> 20, plain >> 20);
 }

@@ -267,7 +267,7 @@ pub struct StoreArgs {
     /// How to serve reads of volumes on other servers: proxy, redirect, or local to refuse them.
     #[arg(long, value_name = "MODE", env = "DULSE_READ_MODE", default_value = "proxy")]
     pub(crate) read_mode: ReadMode,
-    /// Whether new files are compressed if that saves space: on or off. Clients see no difference.
+    /// Whether new files are compressed if that saves space: on or off.
     #[arg(
         long,
         value_name = "on|off",

@@ -29,6 +29,7 @@ use dulse_s3_store::{
 };
 use futures_util::FutureExt;
 
+use self::counting::CountingCatalog;
 use super::{
     invariants,
     model::{Attributes, Operation, Rule},
@@ -38,7 +39,7 @@ use super::{
 };
 use crate::{
     rebuild::OnConflict,
-    workers::{backup::GcHold, lifecycle, quarantine, status},
+    workers::{backup::GcHold, lifecycle, quarantine, references, status},
 };
 
 const UNVERSIONED: u64 = 0;
@@ -330,4 +331,35 @@ fn a_new_bucket_gets_no_upload_or_object_of_an_earlier_one() {
     assert!(
         finish(buckets::create(store, BUCKET, &Bucket::default())).unwrap_err().is_corruption()
     );
+}
+
+#[test]
+fn the_needles_of_deleted_versions_share_one_scan_of_their_key() {
+    const VERSIONS: usize = 200;
+    let cluster = Simulation::new(VERSIONED);
+    let mut needles = Vec::new();
+    for number in 0..VERSIONS {
+        cluster.change(A, put("x")).unwrap();
+        let object = cluster.object(A);
+        needles.extend(finish(cluster.storage().needles.describe(object.data[0].fid)).unwrap());
+        if number % 2 == 0 {
+            let deletion =
+                Operation::DeleteVersion { id: object.version_id().unwrap(), bypass: false };
+            cluster.change(A, deletion).unwrap();
+        }
+    }
+    let (catalog, store) = CountingCatalog::start(&cluster);
+    let Storage { needles: stored, fids, sizes, .. } = cluster.storage();
+    let counted = Storage {
+        store,
+        needles: stored.clone(),
+        fids: fids.clone(),
+        downloads: Default::default(),
+        sizes: *sizes,
+    };
+
+    let suspects = finish(references::without_row(&counted, needles)).unwrap();
+    assert_eq!(suspects.len(), VERSIONS / 2);
+    let rows_read = catalog.take_costs().rows_read;
+    assert!(rows_read < 5 * VERSIONS, "{rows_read}");
 }
