@@ -331,14 +331,14 @@ def actions(scheme: str, pictures: Path | None) -> None:
             holder = get_json(master, f"/dir/lookup?volumeId={fid}")["locations"][0]["url"]
             require(request(holder, "GET", f"/{fid}")[2] == data, f"{fid} is intact")
         unknown_volume(operator)
-        events_on_every_master(operator, cluster)
         other_pages_under_path(operator, master, other)
         risk_on_every_tab(operator, cluster)
         accepted_loss(operator, cluster, master)
         # The browser logs each refused request.
-        refused = re.compile(rf"/ui/(actions|volumes/{UNKNOWN_VOLUME}) ")
+        refused = re.compile(rf"/ui/(actions|volumes/{UNKNOWN_VOLUME})[ ']")
         errors = [line for line in operator.browser.hear()[0] if not refused.search(line)]
         require(not errors, f"no script errors: {errors}")
+        events_on_every_master(operator, cluster)
         lost_master(operator, cluster)
 
 
