@@ -198,9 +198,9 @@ impl Reader {
     }
 }
 
-/// Whether the AWS CLI is installed. It is required if `DULSE_AWS` is set.
+/// Whether the AWS CLI runs. It is required if `DULSE_AWS` is set.
 fn has_aws() -> bool {
-    let has_it = Command::new("aws").arg("--version").output().is_ok();
+    let has_it = Command::new("aws").arg("--version").output().is_ok_and(|it| it.status.success());
     assert!(has_it || std::env::var_os("DULSE_AWS").is_none(), "install awscli");
     has_it
 }
