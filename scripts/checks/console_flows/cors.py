@@ -71,7 +71,7 @@ def rules(page: Page, gateway: Gateway) -> None:
         ("ID", HTML),
         ("MaxAgeSeconds", "600"),
     ]
-    gateway.expect("the new rule", stored_rules(gateway, bucket), [expected])
+    gateway.expect("the new rule", stored_rules(gateway, bucket), [sorted(expected)])
     gateway.expect("a script's read with the rule", can_read_unsigned(page, path), True)
     page.press(CARD, "Delete", origin, asks=True)
     gateway.expect("a warning of the default", "every origin" in page.browser.run("return observed.questions[0]"), True)

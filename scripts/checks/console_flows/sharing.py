@@ -1,9 +1,10 @@
 """Presigned URLs with a chosen lifetime."""
 
 import datetime
+import json
 from urllib.parse import parse_qs, urlsplit
 
-from .gateway import Gateway, allow, texts
+from .gateway import Gateway, allow, policy_of, texts
 from .names import file_name
 from .page import Page
 
@@ -76,7 +77,9 @@ def lifetimes(page: Page, gateway: Gateway) -> None:
 
 def assume_role(gateway: Gateway, seconds: int) -> list[str]:
     role = {"RoleArn": "arn:aws:iam::123456789012:role/console", "RoleSessionName": "console"}
-    session = gateway.iam("AssumeRole", DurationSeconds=str(seconds), **role)
+    # Once another flow has created a role, a placeholder needs a session policy.
+    policy = json.dumps(policy_of(allow("*", "*")))
+    session = gateway.iam("AssumeRole", DurationSeconds=str(seconds), Policy=policy, **role)
     return [texts(session, name)[0] for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")]
 
 
