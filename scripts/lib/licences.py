@@ -14,6 +14,7 @@ NAMES = ("LICENSE*", "LICENCE*", "COPYING*", "COPYRIGHT*", "NOTICE*", "license*"
 OTHERS = """\
 The standard library of Rust (MIT OR Apache-2.0), copyright (c) The Rust Project Contributors
 mimalloc (MIT), copyright (c) 2018-2025 Microsoft Corporation, Daan Leijen
+libwebp (BSD-3-Clause), copyright (c) 2010 Google Inc.
 """
 MUSL = "musl (MIT), copyright (c) 2005-2020 Rich Felker, et al."
 

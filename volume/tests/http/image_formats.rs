@@ -109,3 +109,19 @@ async fn a_photo_of_50_megapixels_is_resized() {
         (80, 60)
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webp_with_odd_sides_keeps_its_edges_and_its_transparency() {
+    let server = Server::start().await;
+    let white = image::RgbaImage::from_pixel(402, 266, image::Rgba([255, 255, 255, 128]));
+    server.put(FID, &encode(&white.into(), ImageFormat::Png)).await;
+    let body = server.get(&format!("{FID}?width=201&format=webp")).await.body;
+    let thumbnail = image::load_from_memory(&body).unwrap().into_rgba8();
+    assert_eq!(thumbnail.dimensions(), (201, 133));
+    for image::Rgba([colours @ .., alpha]) in thumbnail.pixels() {
+        assert!(
+            colours.iter().all(|colour| *colour > 250) && *alpha == 128,
+            "{colours:?}, {alpha}"
+        );
+    }
+}

@@ -9,8 +9,9 @@ use image::{
         png::{CompressionType, FilterType, PngEncoder},
     },
 };
-use image_webp::{EncoderParams, WebPEncoder};
+use img_parts::{ImageICC, webp::WebP};
 use jpeg_encoder::ChromaSubsamplingMethod;
+use webp::PixelLayout;
 
 /// The GIF encoder's speed, from 1 to 30. Its default of 1 would train the palette on every pixel.
 const GIF_SPEED: i32 = 20;
@@ -54,18 +55,15 @@ fn on_white(image: DynamicImage) -> RgbImage {
     })
 }
 
+/// Encodes with libwebp, because `image-webp` leaves a green edge on a lossy image with an odd side.
 fn webp(image: &DynamicImage, quality: u8, profile: Option<Vec<u8>>) -> Encoded {
-    let mut output = Vec::new();
-    let mut encoder = WebPEncoder::new(&mut output);
-    let mut params = EncoderParams::default();
-    params.use_lossy = true;
-    params.lossy_quality = quality;
-    encoder.set_params(params);
-    encoder.set_icc_profile(profile.unwrap_or_default());
-    let colours =
-        if image.has_alpha() { image_webp::ColorType::Rgba8 } else { image_webp::ColorType::Rgb8 };
-    encoder.encode(image.as_bytes(), image.width(), image.height(), colours)?;
-    Ok(output)
+    let layout = if image.has_alpha() { PixelLayout::Rgba } else { PixelLayout::Rgb };
+    let encoder = webp::Encoder::new(image.as_bytes(), layout, image.width(), image.height());
+    let encoded = encoder.encode_simple(false, quality.into());
+    let encoded = encoded.map_err(|error| format!("the WebP encoder failed: {error:?}"))?;
+    let mut output = WebP::from_bytes(encoded.to_vec().into())?;
+    output.set_icc_profile(profile.map(Into::into));
+    Ok(output.encoder().bytes().into())
 }
 
 fn gif(mut image: DynamicImage) -> Encoded {

@@ -26,12 +26,16 @@ use super::{
     transform::{Transform, invalid},
 };
 use crate::{
-    http::source::DataStream,
+    http::{manifest::code_of, source::DataStream},
     io::{blocking::on_blocking_pool, gunzip, recent::FifoCache, stored_needle::VersionId},
 };
 
 /// How long a request waits for a worker and for its source.
 pub(in crate::http) const WAIT_LIMIT: Duration = Duration::from_secs(30);
+
+/// The size up to which a result counts as its connection's buffer, so that stalled downloads of
+/// large images do not block thumbnails.
+const SMALL_BYTES: usize = 64 << 10;
 
 /// Limits the images that are processed concurrently. Each worker may hold a few copies of the
 /// largest decoded image.
@@ -66,6 +70,13 @@ pub(in crate::http) async fn transformed(
         Some(cached) => Bytes::clone(&cached),
         None => Box::pin(render_in_turn(source, data, transform)).await?,
     };
+    hold_until_sent(data)
+}
+
+fn hold_until_sent(data: Bytes) -> Result<Bytes, Problem> {
+    if data.len() <= SMALL_BYTES {
+        return Ok(data);
+    }
     // A result that is larger than the pool takes the whole pool.
     let bytes = half_of_pool().min(data.len());
     let permit = UNSENT_BYTES.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
@@ -109,9 +120,8 @@ async fn load(
     data: impl Future<Output = Result<DataStream, Problem>>,
     len: usize,
 ) -> Result<Bytes, Problem> {
-    let unreadable = |error: io::Error| {
-        Problem::new(Code::VolumeUnavailable, format!("cannot read the image: {error}"))
-    };
+    let unreadable =
+        |error: io::Error| Problem::new(code_of(&error), format!("cannot read the image: {error}"));
     let mut pieces = data.await?;
     let mut all = Vec::with_capacity(len);
     while let Some(piece) = pieces.try_next().await.map_err(unreadable)? {
@@ -157,6 +167,14 @@ mod tests {
 
     use super::*;
     use crate::http::query::Query;
+
+    #[test]
+    fn a_stalled_large_result_blocks_only_other_large_ones() {
+        let result = |len| hold_until_sent(vec![0; len].into());
+        let _stalled = result(half_of_pool()).unwrap();
+        assert_eq!(result(SMALL_BYTES + 1).unwrap_err().code, Code::Overloaded);
+        assert_eq!(result(SMALL_BYTES).unwrap().len(), SMALL_BYTES);
+    }
 
     #[tokio::test]
     async fn requests_beyond_the_limits_are_refused_without_waiting() {
