@@ -222,3 +222,22 @@ fn an_overwritten_key_verifies_until_it_differs_again() {
     stores.put("a", "change");
     stores.expect(&["--delete", "--verify"], 1, &["also written here"]);
 }
+
+#[test]
+fn the_older_versions_of_an_overwritten_key_still_follow_the_source() {
+    let stores = Stores::start();
+    stores.source.enable_versioning();
+    let [first, second, _] = ["0", "1", "2"].map(|body| stores.put("a", body));
+    stores.import(&[]);
+    stores.local.ok("PUT /bucket/a", &[], "local");
+    stores.import(&["bucket", "--overwrite"]);
+    stores.delete(&first);
+    stores.source.ok(&format!("PUT {second}&tagging"), &[], TAGS);
+
+    let counts = stores.import(&["--delete", "--verify"]);
+    assert_eq!([&counts["deleted"], &counts["verified"]], [1, 2]);
+    let versions = elements(&stores.local.text("/bucket?versions"), "VersionId");
+    let tags = stores.local.text(&format!("/bucket/a?tagging&versionId={}", versions[3]));
+    assert_eq!(element(&tags, "Key"), element(TAGS, "Key"));
+    assert_eq!(stores.local.text("/bucket/a"), "2");
+}

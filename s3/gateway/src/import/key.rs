@@ -67,9 +67,8 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
         (Ok(()), Some(local)) => Ok(local),
         (Ok(()), None) => job.retry(async |_| Ok(local_versions(job, &key).await?)).await,
     };
-    let mut plan = match async { plan_unless_equal(job, &history, local?).await }.await {
-        Ok(Some(plan)) => plan,
-        Ok(None) => return Ok(PendingDeletes::default()),
+    let mut plan = match async { plan_remaining(job, &history, local?).await }.await {
+        Ok(plan) => plan,
         Err(failure) => {
             let present = count_imported(job, listed).await;
             job.count_uncopied(present, listed.len() - present);
@@ -79,7 +78,7 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     };
     let present = plan.copies.iter().flatten().count();
     let imported_before = (present + plan.unlisted.len()) as u64;
-    for (index, version) in listed.iter().enumerate() {
+    for (index, version) in plan.listed.iter().enumerate() {
         let source = SourceVersion::new(job, &history, index);
         let step =
             async |is_repeated| import_version(job, &source, &mut plan, index, is_repeated).await;
@@ -108,22 +107,30 @@ async fn admit(job: &Job<'_>, key: &str, history: &mut History) -> ImportResult<
     Box::pin(complete_etag(job, history)).await
 }
 
-/// Like [`plan`]. `None` for a key that was written here, but lacks nothing of the source's.
-async fn plan_unless_equal<'a>(
+/// Like [`plan`], but also for a key that was written here and lacks nothing of the source's, as
+/// after `--overwrite`. That plan covers only the noncurrent versions.
+async fn plan_remaining<'a>(
     job: &Job<'_>,
     history: &'a History,
     local: Vec<Local>,
-) -> ImportResult<Option<Plan<'a>>> {
+) -> ImportResult<Plan<'a>> {
     let is_written_here = local.iter().any(|version| version.origin.is_none());
-    if is_written_here
-        && !job.options.restores()
-        && Box::pin(overwrite::is_complete(job, history)).await?
-    {
-        job.count_uncopied(history.listed.len(), 0);
-        job.report.counts.lock().verified += u64::from(job.options.verifies);
-        return Ok(None);
+    let Some(current) = history.current() else { return plan(job, &history.listed, local) };
+    if !is_written_here || job.options.restores() {
+        return plan(job, &history.listed, local);
     }
-    plan(job, &history.listed, local).map(Some)
+    let current_id = &history.listed[current].version_id;
+    let is_noncurrent_import = |it: &Local| it.origin.is_some() && it.source_id() != current_id;
+    let imported = local.into_iter().filter(is_noncurrent_import).collect();
+    let noncurrent = plan(job, &history.listed[..current], imported)?;
+    let source = SourceVersion::new(job, history, current);
+    let is_equal = async |_| Box::pin(overwrite::is_current(job, &source)).await;
+    if noncurrent.copies.contains(&None) || !job.retry(is_equal).await? {
+        return Err(job.conflict(WRITTEN_HERE));
+    }
+    job.count_uncopied(1, 0);
+    job.report.counts.lock().verified += u64::from(job.options.verifies);
+    Ok(noncurrent)
 }
 
 /// Pairs the source's versions of a key with the local ones. Fails if a local version did not come

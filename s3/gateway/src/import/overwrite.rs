@@ -61,17 +61,8 @@ async fn make_current(
     Ok(())
 }
 
-/// Whether a key that was written here has all that the source has, as after `--overwrite`: an equal
-/// current version, and the older ones from an import.
-pub(super) async fn is_complete(job: &Job<'_>, history: &History) -> ImportResult<bool> {
-    let Some(index) = history.current() else { return Ok(false) };
-    let source = SourceVersion::new(job, history, index);
-    Ok(count_imported(job, &history.listed[..index]).await == index
-        && job.retry(async |_| is_current(job, &source).await).await?)
-}
-
 /// Whether the key's current version has the source's bytes, metadata and tags.
-async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<bool> {
+pub(super) async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<bool> {
     let key = &source.listed().key;
     let ours = match objects::find(job.store(), job.path(key), None).await {
         Err(Error::NoSuchKey { .. }) => return Ok(false),
