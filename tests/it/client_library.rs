@@ -419,12 +419,12 @@ async fn a_file_is_put_and_got_and_the_copy_is_an_ordinary_file() {
     assert_eq!(calls::put(&client, &request, &Default::default()).await.unwrap(), Outcome::Partial);
     let fid = "7,010000abcd".parse().unwrap();
     std::fs::write(&copy, "an older file").unwrap();
-    calls::get(&client, &request_into(fid, &copy)).await.unwrap();
+    calls::get(&client, &request_into(fid, &copy), &Default::default()).await.unwrap();
     assert_eq!(std::fs::read(&copy).unwrap(), content);
     let mode = |path| std::fs::metadata(path).unwrap().permissions().mode();
     assert_eq!(mode(&copy), mode(&original));
     std::fs::set_permissions(&copy, Permissions::from_mode(0o606)).unwrap();
-    calls::get(&client, &request_into(fid, &copy)).await.unwrap();
+    calls::get(&client, &request_into(fid, &copy), &Default::default()).await.unwrap();
     assert_eq!(mode(&copy) & 0o777, 0o606, "that of the file that was there");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
 }
@@ -439,7 +439,7 @@ async fn a_transfer_that_breaks_off_leaves_the_old_file_and_nothing_else() {
     let copy = dir.path().join("copy");
     std::fs::write(&copy, "the old file").unwrap();
     let fid = "7,010000abcd".parse().unwrap();
-    let got = calls::get(&cluster.client(), &request_into(fid, &copy)).await;
+    let got = calls::get(&cluster.client(), &request_into(fid, &copy), &Default::default()).await;
     let error = got.unwrap_err();
     assert!(matches!(error, ClientError::Peer(PeerError::Unreachable { .. })), "{error}");
     assert_eq!(std::fs::read_to_string(&copy).unwrap(), "the old file");

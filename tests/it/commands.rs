@@ -384,6 +384,34 @@ fn an_interrupted_put_prints_every_file_that_it_has_stored() {
 }
 
 #[test]
+fn an_interrupted_get_keeps_its_files_and_an_interrupted_delete_prints_every_fid() {
+    let desk = Desk::new();
+    (0..900).for_each(|n| desk.write(&n.to_string(), b"a"));
+    let stored = run(&mut desk.command(&["put", "-r", ".", "--json"])).stdout;
+    let fid =
+        |line| serde_json::from_str::<Value>(line).unwrap()["fid"].as_str().unwrap().to_owned();
+    let fids: Vec<String> = str::from_utf8(&stored).unwrap().lines().map(fid).collect();
+    let interrupt = |words: &[&str], has_begun: &dyn Fn(&Process) -> bool| {
+        let args = words.iter().map(ToString::to_string).chain(fids.clone()).collect();
+        let master = ("DULSE_MASTER".to_owned(), desk.server.master_address());
+        let mut command = Process::new(tempfile::tempdir().unwrap(), args).envs(vec![master]);
+        command.spawn();
+        eventually(words[0], Duration::from_secs(30), || has_begun(&command).then_some(()));
+        command.signal(Signal::INT);
+        command.wait_for_exit();
+        command.stdout()
+    };
+
+    let output = tempfile::tempdir().unwrap();
+    let names = || std::fs::read_dir(output.path()).unwrap().map(|it| it.unwrap().file_name());
+    interrupt(&["get", "-o", output.path().to_str().unwrap()], &|_| names().count() > 100);
+    assert!(names().count() > 50 && names().all(|name| fids.iter().any(|fid| name == **fid)));
+
+    let deleted = interrupt(&["delete"], &|delete| !delete.stdout().is_empty());
+    assert_eq!((fids.len() - deleted.lines().count()) as i64, live_needles(&desk.server));
+}
+
+#[test]
 #[ignore = "scenario"]
 fn scenario_a_long_command_outlasts_a_slow_connection() {
     let mut secret = tempfile::NamedTempFile::new().unwrap();

@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use dulse_cli_roles::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};
-use dulse_client::AssignOptions;
+use dulse_client::{AssignOptions, error::ClientError};
 use dulse_shared::{
     id::{Collection, Fid, ReplicaPlacement, Ttl},
     process::{Exit, Signals},
@@ -16,10 +16,33 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::runtime::to_exit;
-use crate::calls;
+use crate::calls::{self, Outcome};
 
-/// How long the uploads in progress may take after a signal, unless a second one arrives.
+/// How long the requests in progress may take after a signal, unless a second one arrives.
 const FINISH_LIMIT: Duration = Duration::from_secs(10);
+
+/// Runs a command that a signal asks to stop, so that it can account for its requests in progress.
+/// Prints `warning` if it has to be cut off.
+async fn run_to_safe_stop(
+    mut signals: Signals,
+    command: impl AsyncFnOnce(&CancellationToken) -> Result<Outcome, ClientError>,
+    warning: &str,
+) -> Result<(), Exit> {
+    let interrupted = CancellationToken::new();
+    let mut running = Box::pin(command(&interrupted));
+    let code = tokio::select! {
+        outcome = &mut running => return to_exit(outcome),
+        code = signals.next() => code,
+    };
+    interrupted.cancel();
+    tokio::select! {
+        outcome = running => if let Err(error) = outcome {
+            eprintln!("error: {error}");
+        },
+        _ = timeout(FINISH_LIMIT, signals.next()) => eprintln!("{warning}"),
+    }
+    Err(Exit::Interrupted(code))
+}
 
 /// Upload files and print their fids.
 #[derive(Debug, Args)]
@@ -56,25 +79,12 @@ pub struct PutArgs {
 impl PutArgs {
     /// Uploads the files, then deletes the chunks of incomplete uploads, even after a signal,
     /// because only this client knows of them.
-    pub async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
+    pub async fn run(&self, signals: Signals) -> Result<(), Exit> {
         let client = self.master.connect_for_files()?;
         let request = self.request()?;
-        let interrupted = CancellationToken::new();
-        let mut uploads = Box::pin(calls::put(&client, &request, &interrupted));
-        let outcome = tokio::select! {
-            outcome = &mut uploads => to_exit(outcome),
-            code = signals.next() => {
-                interrupted.cancel();
-                tokio::select! {
-                    _ = &mut uploads => {}
-                    _ = timeout(FINISH_LIMIT, signals.next()) => {
-                        eprintln!("uploads were cut off, and may be stored: see `dulse ls --since 10m`");
-                    }
-                }
-                Err(Exit::Interrupted(code))
-            }
-        };
-        drop(uploads);
+        let put = async |interrupted: &_| calls::put(&client, &request, interrupted).await;
+        let warning = "uploads were cut off, and may be stored: see `dulse ls --since 10m`";
+        let outcome = run_to_safe_stop(signals, put, warning).await;
         let left = client.delete_leftovers().await;
         if !left.is_empty() {
             let fids: Vec<String> = left.iter().map(ToString::to_string).collect();
@@ -130,8 +140,11 @@ pub struct GetArgs {
 }
 
 impl GetArgs {
-    pub async fn run(&self) -> Result<(), Exit> {
-        to_exit(calls::get(&self.master.connect_for_files()?, &self.request()?).await)
+    pub async fn run(&self, signals: Signals) -> Result<(), Exit> {
+        let client = self.master.connect_for_files()?;
+        let request = self.request()?;
+        let get = async |interrupted: &_| calls::get(&client, &request, interrupted).await;
+        run_to_safe_stop(signals, get, "the last downloads were discarded").await
     }
 
     fn request(&self) -> Result<calls::GetRequest, Exit> {
@@ -158,10 +171,13 @@ pub struct DeleteArgs {
 }
 
 impl DeleteArgs {
-    pub async fn run(&self) -> Result<(), Exit> {
-        to_exit(Ok(
-            calls::delete(&self.master.connect_for_files()?, &self.fids, self.output.json).await
-        ))
+    pub async fn run(&self, signals: Signals) -> Result<(), Exit> {
+        let client = self.master.connect_for_files()?;
+        let delete = async |interrupted: &_| {
+            Ok(calls::delete(&client, &self.fids, self.output.json, interrupted).await)
+        };
+        let warning = "deletes were cut off, and may have succeeded: see `dulse undelete --help`";
+        run_to_safe_stop(signals, delete, warning).await
     }
 }
 

@@ -4,6 +4,7 @@ use dulse_client::files::client::Client;
 use dulse_shared::id::Fid;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 
 use super::{Outcome, say};
 
@@ -17,9 +18,16 @@ struct Deleted {
 }
 
 /// Deletes needles concurrently, and prints the deleted fids in order. A failure does not stop the remaining deletes.
-pub async fn delete(client: &Client, fids: &[Fid], json: bool) -> Outcome {
+/// Once `interrupted`, it begins no further delete.
+pub async fn delete(
+    client: &Client,
+    fids: &[Fid],
+    json: bool,
+    interrupted: &CancellationToken,
+) -> Outcome {
     let mut is_complete = true;
     let delete = async |fid: &Fid| (*fid, client.delete(*fid).await);
+    let fids = fids.iter().take_while(|_| !interrupted.is_cancelled());
     let mut outcomes = stream::iter(fids).map(delete).buffered(CONCURRENCY);
     while let Some((fid, outcome)) = outcomes.next().await {
         let deleted = match outcome {

@@ -8,6 +8,8 @@ use std::{
     io::{self, Seek, Write},
     os::{fd::AsFd, unix::fs::PermissionsExt},
     path::{Path, PathBuf},
+    pin::pin,
+    time::Duration,
 };
 
 use dulse_client::{
@@ -15,10 +17,11 @@ use dulse_client::{
     files::{client::Client, download::Download},
     retry::BACKOFF,
 };
-use dulse_shared::{disk, id::Fid, platform, process::progress_bar::Bar};
+use dulse_shared::{clock::Clock, disk, id::Fid, platform, process::progress_bar::Bar};
 use futures_util::{StreamExt, stream};
 use tempfile::TempPath;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use super::Outcome;
 
@@ -28,9 +31,10 @@ const FILE_MODE: u32 = 0o666;
 const CONCURRENCY: usize = 32;
 /// The size above which downloads take turns. Each has several chunks in memory, and a progress bar.
 const LARGE_BYTES: u64 = 4 << 20;
-/// The number of files, and their size, from which downloads are synced and renamed.
+/// The number of files, their size, and the age from which downloads are synced and renamed.
 const BATCH_FILES: usize = 1_000;
 const BATCH_BYTES: u64 = 256 << 20;
+const BATCH_AGE: Duration = Duration::from_secs(1);
 /// The most files that are synced one by one, so that they do not wait for other programs' writes.
 const MAX_SINGLE_SYNCS: usize = 16;
 
@@ -45,8 +49,12 @@ pub struct GetRequest {
     pub output: PathBuf,
 }
 
-/// Downloads needles, and stops at the first error. The files before it are kept.
-pub async fn get(client: &Client, request: &GetRequest) -> Result<Outcome, ClientError> {
+/// Downloads needles, and stops at the first error or once `interrupted`. The files before it are kept.
+pub async fn get(
+    client: &Client,
+    request: &GetRequest,
+    interrupted: &CancellationToken,
+) -> Result<Outcome, ClientError> {
     let GetRequest { fids, output } = request;
     let is_directory = output != Path::new("-") && output.is_dir();
     let fetch = async |fid: &Fid| {
@@ -54,9 +62,11 @@ pub async fn get(client: &Client, request: &GetRequest) -> Result<Outcome, Clien
         fetch_one(client, *fid, file).await
     };
     let concurrency = if is_directory { CONCURRENCY } else { 1 };
-    let mut downloads = stream::iter(fids).map(fetch).buffered(concurrency);
+    let downloads = stream::iter(fids).map(fetch).buffered(concurrency);
+    let mut downloads = pin!(downloads.take_until(interrupted.cancelled()));
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
+    let mut batch_start = Clock::System.boot();
     while let Some(download) = downloads.next().await {
         match download {
             Ok(None) => {}
@@ -66,9 +76,13 @@ pub async fn get(client: &Client, request: &GetRequest) -> Result<Outcome, Clien
             }
             Err(error) => return commit(batch).and(Err(error)),
         }
-        if batch.len() >= BATCH_FILES || batch_bytes >= BATCH_BYTES {
+        if batch.len() >= BATCH_FILES
+            || batch_bytes >= BATCH_BYTES
+            || Clock::System.since(batch_start) >= BATCH_AGE
+        {
             commit(std::mem::take(&mut batch))?;
             batch_bytes = 0;
+            batch_start = Clock::System.boot();
         }
     }
     commit(batch).map(|()| Outcome::Done)

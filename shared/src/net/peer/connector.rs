@@ -43,8 +43,9 @@ use crate::{
 
 /// The timeout for DNS resolution, TCP connect and TLS handshake together.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
-/// The timeout in a long command, which must outlast a loaded machine more than fail over quickly.
-const PATIENT_CONNECT_LIMIT: Duration = Duration::from_secs(10);
+/// The timeout in a long command, which must outlast a loaded machine. It is well below the shortest
+/// timeout of a call, because only a call that never connected is sure to be sent to another master.
+const PATIENT_CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 static IS_PATIENT: AtomicBool = AtomicBool::new(false);
 
