@@ -32,6 +32,8 @@ use crate::{
 
 /// How long after a scrub its findings count as under repair.
 const REPAIR_WAIT_SECS: u64 = 10;
+/// The rate of repairs on a slow disk, by which many findings extend that time.
+const MIN_REPAIRS_PER_SEC: u64 = 10;
 
 /// The scheduler of a server's scrubs and vacuums, with one worker per data directory. Cheap to
 /// clone.
@@ -163,12 +165,15 @@ impl Maintenance {
         let config = volume.config();
         let is_repairable =
             config.members.len() > 1 && config.coding.is_none() && !scrubbed.has_overflowed();
-        let needles = last.findings.as_slice().iter().filter(|it| it.key.is_some()).count();
+        let listed = last.findings.as_slice().iter().filter(|it| it.key.is_some()).count();
+        let needles = listed as u64 + last.findings.more();
         let left = scrubbed.bad_needle_count();
         let age_secs = self.store.shared().clock.wall_secs().saturating_sub(last.completed_at_secs);
         VolumeScrub {
-            repaired: if is_repairable { needles.saturating_sub(left) as u64 } else { 0 },
-            is_repairing: is_repairable && left > 0 && age_secs < REPAIR_WAIT_SECS,
+            repaired: if is_repairable { needles.saturating_sub(left as u64) } else { 0 },
+            is_repairing: is_repairable
+                && left > 0
+                && age_secs < REPAIR_WAIT_SECS + needles / MIN_REPAIRS_PER_SEC,
             job: VolumeJob { completed: last.completed, ..job },
             completed_at_secs: last.completed_at_secs,
             findings: last.findings.as_slice().to_vec(),

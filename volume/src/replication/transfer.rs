@@ -66,16 +66,23 @@ pub(super) async fn transfer_volume(replicator: Replicator, id: VolumeId, from: 
     }
     let epoch = || replicator.store.volume(id).map(|volume| volume.config().epoch);
     let before = epoch();
-    if let Err(error) = fetch(&replicator, id, from).await {
+    let fetched = fetch(&replicator, id, from).await;
+    if let Err(error) = &fetched {
         tracing::warn!("cannot copy volume {id} from server {from}, will retry: {error}");
-        note_copy_error(&replicator.store, id, &error);
+        note_copy_error(&replicator.store, id, error);
         tokio::time::sleep(PAUSE).await;
-        // A later repair's request for a transfer was dropped while this one ran, and is not repeated.
-        let is_repairing =
-            |volume: Arc<Volume>| matches!(volume.config().state, VolumeState::Repairing { .. });
-        if epoch() == before || replicator.store.volume(id).is_some_and(is_repairing) {
-            replicator.store.note_stuck(id, from);
-        }
+    }
+    // A later repair's request for a transfer was dropped while this one ran, and is not repeated.
+    let is_repairing =
+        |volume: Arc<Volume>| matches!(volume.config().state, VolumeState::Repairing { .. });
+    let is_wanted_again = || replicator.store.volume(id).is_some_and(is_repairing);
+    let is_stuck = match fetched {
+        Ok(Fetched::Installed) => false,
+        Ok(Fetched::GivenUp) => is_wanted_again(),
+        Err(_) => epoch() == before || is_wanted_again(),
+    };
+    if is_stuck {
+        replicator.store.note_stuck(id, from);
     }
     replicator.transferring.end(id);
 }
@@ -136,7 +143,13 @@ pub(super) async fn download<H: DeserializeOwned>(
     Ok((serde_json::from_slice(&frames.take(len).await?)?, frames))
 }
 
-async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Result<()> {
+enum Fetched {
+    Installed,
+    /// The leader no longer wanted the replica.
+    GivenUp,
+}
+
+async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Result<Fetched> {
     let volume = replicator.store.volume(id).ok_or(io::ErrorKind::NotFound)?;
     let config = volume.config();
     let epoch = config.epoch;
@@ -145,7 +158,7 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     // Imported records have no history, so their replica always seems to need a transfer, even
     // directly after one.
     if volume.installed_in.get() == Some(&epoch) && volume.report().log_end == snapshot.log.end {
-        return Ok(());
+        return Ok(Fetched::Installed);
     }
     let claimant = volume.clone();
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
@@ -167,7 +180,7 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
             receive_staged(&mut frames, &volume, &dat, snapshot.dat_len, &claim, note_arrived);
         tokio::select! {
             received = received => received?,
-            () = given_up(replicator, id) => return Ok(()),
+            () = given_up(replicator, id) => return Ok(Fetched::GivenUp),
         }
         receive_staged(&mut frames, &volume, &idx, snapshot.idx_len, &claim, drop).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
@@ -175,7 +188,7 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
         let volume = volume.clone();
         let replace =
             move || store.replace_copy(&volume, epoch, snapshot).map_err(io::Error::other);
-        on_blocking_pool(replace).await
+        on_blocking_pool(replace).await.map(|()| Fetched::Installed)
     };
     let copied = copied.await;
     volume.note_arrived(0);
