@@ -70,7 +70,8 @@ impl Overview {
         let contents = cluster.cluster_id().ok().map(|_| StoredTotals::of(cluster));
         let layouts = cluster.layouts();
         let usable = cluster.read(|replicated, topology| {
-            UsableCapacity::of(replicated, topology, placement, &layouts.default_disk)
+            let limit_bytes = layouts.volume_size_limit_bytes;
+            UsableCapacity::of(replicated, topology, placement, &layouts.default_disk, limit_bytes)
         });
         let in_slots = usable
             .volumes

@@ -69,13 +69,25 @@ impl UsableCapacity {
         topology: &Topology,
         placement: ReplicaPlacement,
         disk: &DiskType,
+        volume_size_limit_bytes: u64,
     ) -> Self {
         let candidates = Candidates::of(state, topology, placement, disk);
         let servers = || candidates.servers.iter().copied();
         let slots: Vec<_> = servers().map(|it| (it, it.empty_slots(Some(disk)))).collect();
         let fitting = |free: &Free<'_>| candidates.total(free, Replicas::of(placement)).amount;
-        Self { volumes: fitting(&slots), bytes: fitting(&free_shares(servers(), Some(disk))) }
+        let mut shares = free_shares(servers(), Some(disk));
+        for (server, bytes) in &mut shares {
+            *bytes = room_in_volumes(server, disk, volume_size_limit_bytes).min(*bytes);
+        }
+        Self { volumes: fitting(&slots), bytes: fitting(&shares) }
     }
+}
+
+/// How much a server's volumes and empty slots can still take, however large its disks are.
+fn room_in_volumes(server: &VolumeServer, disk: &DiskType, limit_bytes: u64) -> u64 {
+    let volumes = server.volumes.values().filter(|volume| volume.disk == *disk);
+    let rooms = volumes.map(|volume| limit_bytes.saturating_sub(volume.size_bytes));
+    rooms.fold(server.empty_slots(Some(disk)).saturating_mul(limit_bytes), u64::saturating_add)
 }
 
 impl Prices {
@@ -251,7 +263,7 @@ mod tests {
     fn usable(placement: &str, servers: &[(&str, u64)]) -> u64 {
         let state = ClusterState::default();
         let placement = placement.parse().unwrap();
-        UsableCapacity::of(&state, &topology(servers), placement, &DiskType::default()).bytes
+        UsableCapacity::of(&state, &topology(servers), placement, &DiskType::default(), 500).bytes
     }
 
     #[test]
@@ -261,6 +273,11 @@ mod tests {
         assert_eq!(usable("001", &[("r", 1000), ("r", 10), ("r", 20)]), 30);
         assert_eq!(usable("001", &[("r", 1000)]), 0);
         assert_eq!(usable("011", &[("a", 500), ("a", 500), ("b", 5), ("b", 5)]), 10);
+    }
+
+    #[test]
+    fn a_server_takes_no_more_than_its_eight_slots_hold() {
+        assert_eq!(usable("001", &[("r", 9_000), ("r", 3_000), ("r", 3_000)]), 5_000);
     }
 
     #[test]

@@ -132,7 +132,8 @@ impl Fleet {
 
     fn promised_uploads(&self) -> u64 {
         let LayoutKey { placement, disk, .. } = &self.key;
-        let usable = UsableCapacity::of(&self.state, &self.topology, *placement, disk);
+        let usable =
+            UsableCapacity::of(&self.state, &self.topology, *placement, disk, self.limit_bytes);
         usable.bytes / UPLOAD_BYTES
     }
 

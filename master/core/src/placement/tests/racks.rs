@@ -157,7 +157,7 @@ fn a_move_may_fill_a_lone_server_and_brings_no_replicas_closer() {
 fn the_capacity_counts_the_racks_that_a_placement_may_span() {
     let volumes = |servers| {
         let Scene { state, topology, placement } = Scene::new("001", servers, &[9]);
-        UsableCapacity::of(&state, &topology, placement, &DiskType::default()).volumes
+        UsableCapacity::of(&state, &topology, placement, &DiskType::default(), 1).volumes
     };
     assert_eq!(volumes("da1 db2 dc3"), 12);
     assert_eq!(volumes("da1 da2 db3"), 12);
