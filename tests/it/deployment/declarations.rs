@@ -66,7 +66,7 @@ fn scenario_a_declaration_is_applied_once_and_follows_its_file() {
     assert!(s3(&site.0, &["usage", "photos"]).1.contains("500"));
 
     let bare = site.apply("s3.json", r#"{"buckets": [{"name": "photos"}]}"#, &[]).unwrap();
-    assert_eq!(bare, "bucket photos: set policy\n");
+    assert_eq!(bare, "bucket photos: remove policy\n");
     let renewed = site.set_secret("second-secret");
     let narrower = json!({
         "buckets": [{ "name": "photos", "policy": "", "quota": "" }],
