@@ -138,7 +138,9 @@ async fn apply_entries(
     let entries = Entry::all(declaration);
     refuse_duplicates(declaration, &entries)?;
     let identities = Identities::new(declaration.root_key.clone());
-    let keys = keys_by_user(store).await?;
+    // An empty declaration must not need the catalog, because every gateway applies one at its start.
+    let has_users = !declaration.users.is_empty();
+    let keys = if has_users { keys_by_user(store).await? } else { KeysByUser::new() };
     let mut plans = Vec::new();
     for entry in &entries {
         let (kind, name) = entry.subject();
@@ -146,7 +148,7 @@ async fn apply_entries(
             entry.plan(store, &identities, declaration, &keys).await.map_err(about(kind, name))?,
         );
     }
-    if !is_dry_run && !declaration.users.is_empty() {
+    if !is_dry_run && has_users {
         // A gateway creates the administrator's key only while there is no key at all.
         access_keys::ensure_first(store.catalog(), &store.keyring).await?;
     }
