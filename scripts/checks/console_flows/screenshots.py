@@ -66,4 +66,5 @@ def take(page: Page, gateway: Gateway, directory: Path) -> None:
 def _save(page: Page, path: Path, height_px: int = WINDOW_HEIGHT_PX) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     page.browser.look(DESKTOP_PX, height_px)
-    page.browser.screenshot(path)
+    # A dialog's backdrop covers only the window.
+    page.browser.screenshot(path, is_whole=not page.texts("dialog[open]"))
