@@ -77,7 +77,7 @@ impl Overview {
             .volumes
             .saturating_mul(layouts.volume_size_limit_bytes)
             .saturating_add(layouts.capacity.writable_bytes);
-        let left_bytes = usable.bytes.min(in_slots);
+        let left_bytes = usable.bytes_in_volumes.min(in_slots);
         let gateways = cluster.gateways.views(cluster.clock.boot());
         let gateways_up = gateways.iter().filter(|gateway| gateway.status.is_alive).count();
         let is_s3_stale = assessment.notices.iter().any(|it| it.is(FindingCode::S3StatusStale));

@@ -32,6 +32,8 @@ type Free<'a> = [(&'a VolumeServer, u64)];
 #[derive(Clone, Copy)]
 pub(crate) struct UsableCapacity {
     pub(crate) bytes: u64,
+    /// The part of `bytes` for which each server also has volumes or empty slots.
+    pub(crate) bytes_in_volumes: u64,
     /// The number of new volumes for which there are slots for all replicas.
     pub(crate) volumes: u64,
 }
@@ -76,10 +78,11 @@ impl UsableCapacity {
         let slots: Vec<_> = servers().map(|it| (it, it.empty_slots(Some(disk)))).collect();
         let fitting = |free: &Free<'_>| candidates.total(free, Replicas::of(placement)).amount;
         let mut shares = free_shares(servers(), Some(disk));
-        for (server, bytes) in &mut shares {
-            *bytes = room_in_volumes(server, disk, volume_size_limit_bytes).min(*bytes);
+        let bytes = fitting(&shares);
+        for (server, share) in &mut shares {
+            *share = room_in_volumes(server, disk, volume_size_limit_bytes).min(*share);
         }
-        Self { volumes: fitting(&slots), bytes: fitting(&shares) }
+        Self { volumes: fitting(&slots), bytes, bytes_in_volumes: fitting(&shares) }
     }
 }
 
@@ -263,7 +266,8 @@ mod tests {
     fn usable(placement: &str, servers: &[(&str, u64)]) -> u64 {
         let state = ClusterState::default();
         let placement = placement.parse().unwrap();
-        UsableCapacity::of(&state, &topology(servers), placement, &DiskType::default(), 500).bytes
+        UsableCapacity::of(&state, &topology(servers), placement, &DiskType::default(), 500)
+            .bytes_in_volumes
     }
 
     #[test]

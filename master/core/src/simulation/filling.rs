@@ -134,7 +134,7 @@ impl Fleet {
         let LayoutKey { placement, disk, .. } = &self.key;
         let usable =
             UsableCapacity::of(&self.state, &self.topology, *placement, disk, self.limit_bytes);
-        usable.bytes / UPLOAD_BYTES
+        usable.bytes_in_volumes / UPLOAD_BYTES
     }
 
     /// The indexes of the servers that hold a volume.
