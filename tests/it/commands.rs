@@ -384,6 +384,19 @@ fn an_interrupted_put_prints_every_file_that_it_has_stored() {
 }
 
 #[test]
+fn a_missing_file_does_not_stop_the_downloads_into_a_directory() {
+    let desk = Desk::new();
+    desk.write("a", b"content");
+    let stored = run(&mut desk.command(&["put", "a", "--json"])).stdout;
+    let stored: Value = serde_json::from_slice(&stored).unwrap();
+    let fid = stored["fid"].as_str().unwrap();
+    let output = run(&mut desk.command(&["get", "1,ffaabbccdd", fid, "-o", "."]));
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("1,ffaabbccdd"));
+    assert_eq!(std::fs::read(desk.scratch.path().join(fid)).unwrap(), b"content");
+}
+
+#[test]
 fn an_interrupted_get_keeps_its_files_and_an_interrupted_delete_prints_every_fid() {
     let desk = Desk::new();
     (0..900).for_each(|n| desk.write(&n.to_string(), b"a"));

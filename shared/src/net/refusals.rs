@@ -83,7 +83,7 @@ impl Refusals {
         let other_ways = if is_own_client {
             ""
         } else {
-            ". To delete, you can also send the admin token to a master, or run `dulse delete`"
+            ". To delete, you can also send a master the token of its --admin-token-file, or run `dulse delete`"
         };
         let message = format!(
             "{action} needs a trusted client, and {client} is not one; nothing was changed: \

@@ -13,7 +13,7 @@ use std::{
 };
 
 use dulse_client::{
-    error::ClientError,
+    error::{ClientError, ErrorKind},
     files::{client::Client, download::Download},
     retry::BACKOFF,
 };
@@ -23,7 +23,7 @@ use tempfile::TempPath;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::Outcome;
+use super::{Outcome, say};
 
 /// The mode of a new file, before the umask is applied.
 const FILE_MODE: u32 = 0o666;
@@ -50,6 +50,7 @@ pub struct GetRequest {
 }
 
 /// Downloads needles, and stops at the first error or once `interrupted`. The files before it are kept.
+/// A needle that does not exist does not stop the downloads into a directory.
 pub async fn get(
     client: &Client,
     request: &GetRequest,
@@ -64,6 +65,7 @@ pub async fn get(
     let concurrency = if is_directory { CONCURRENCY } else { 1 };
     let downloads = stream::iter(fids).map(fetch).buffered(concurrency);
     let mut downloads = pin!(downloads.take_until(interrupted.cancelled()));
+    let mut is_complete = true;
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
     let mut batch_start = Clock::System.boot();
@@ -73,6 +75,10 @@ pub async fn get(
             Ok(Some(staged)) => {
                 batch_bytes += staged.len;
                 batch.push(staged);
+            }
+            Err(error) if is_directory && error.kind() == ErrorKind::NotFound => {
+                say::error(&error);
+                is_complete = false;
             }
             Err(error) => return commit(batch).and(Err(error)),
         }
@@ -85,7 +91,7 @@ pub async fn get(
             batch_start = Clock::System.boot();
         }
     }
-    commit(batch).map(|()| Outcome::Done)
+    commit(batch).map(|()| Outcome::of(is_complete))
 }
 
 /// A complete download in its temporary file.

@@ -59,7 +59,7 @@ pub(crate) async fn erase(
     if is_json {
         println!("{}", json!({"erased": remains.is_empty(), "purged": purged, "remains": remains}));
     } else if remains.is_empty() {
-        let purged = counted(purged, "entry");
+        let purged = counted(purged, "item");
         println!(
             "erased the deleted files, and purged {purged} from the trash; backups keep theirs"
         );

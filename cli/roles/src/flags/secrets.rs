@@ -172,7 +172,10 @@ pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let intended = if metadata.uid() == 0 { GROUP_READ } else { 0 };
     if metadata.mode() & OTHERS & !intended != 0 {
         let name = path.display();
-        tracing::warn!("the secret file {name} is accessible to other users: run chmod 600 {name}");
+        tracing::warn!(
+            "the secret file {name} is accessible to other users: run chmod 600 {name}, and make \
+             the user that runs dulse its owner"
+        );
     }
     text.truncate(text.floor_char_boundary(MAX_BYTES));
     Ok(text)
