@@ -42,6 +42,7 @@ NOTE_LINK = """
 const original = window.fetch;
 window.fetch = (url, options) => { if (options.method === 'PUT') window.link = url; return original(url, options); };
 """
+IS_THUMBNAIL = "const [image] = document.images; return Math.max(image.naturalWidth, image.naturalHeight) === 200"
 MISUSE = """
 const [direct] = arguments, path = link.slice(link.lastIndexOf('/')), other = new Blob(['other'], {type: 'image/png'});
 const requests = [link, direct + path].flatMap(url => [
@@ -78,7 +79,7 @@ def upload_and_misuse(browser: Browser, site: str, server: Dulse) -> None:
     browser.open(site)
     browser.run(NOTE_LINK)
     browser.type("input", str(PICTURE))
-    browser.wait("the thumbnail is shown", "return document.querySelector('img').naturalWidth === 200")
+    browser.wait("the thumbnail is shown", IS_THUMBNAIL)
     say("a page uploads a picture by a link, through the guide's nginx")
     statuses = browser.run(MISUSE, f"http://{server.volume}")
     fid = browser.run("return document.querySelector('img').src.split('/').pop()")
