@@ -70,7 +70,7 @@ def find_files(kind: Kind, seconds: float) -> list[tuple[str, bytes]]:
             break
         content = path.read_bytes()
         total_bytes += 0 if content in names else len(content)
-        names[content] = f"{len(names)}{path.suffix}"
+        names.setdefault(content, f"{len(names)}{path.suffix}")
     return [(name, content) for content, name in names.items()]
 
 
