@@ -139,7 +139,7 @@ fn a_silent_server_may_hide_the_right_version() {
     let fid = site.store("", "", b"photo");
     site.delete(&fid);
     let mut silent = master.volume_server().start();
-    let address = silent.volume_address();
+    let address = silent.volume_url().replace("http://", "");
     silent.kill9();
 
     let printed = site.expect(1, &format!("undelete {fid}"));
