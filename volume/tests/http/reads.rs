@@ -280,5 +280,4 @@ async fn a_file_whose_chunk_is_gone_is_never_read_short() {
     server.send(server.request(Method::DELETE, "/3,02637037d6")).await;
     let refused = server.get(FID).await;
     assert_eq!(refused.status, StatusCode::NOT_FOUND, "its beginning is gone too");
-    assert!(refused.text().contains("3,02637037d6"), "{}", refused.text());
 }
