@@ -87,7 +87,9 @@ impl Condition {
             if_absent,
             needs_all: quantifier == "ForAllValues"
                 || (quantifier.is_empty() && needs_all_by_default),
-            digest: is_constant.then(|| digest(&format!("{operator:?}{key:?}{operands:?}"))),
+            // The statement's effect decides how an unknown address and several values count.
+            digest: is_constant
+                .then(|| digest(&format!("{is_in_allow}{operator:?}{key:?}{operands:?}"))),
         };
         if operator == "Null" {
             let wanted = parse_each(operands, "true or false", parse_bool)?;

@@ -54,6 +54,27 @@ fn holds(condition: &str, context: &[(&str, &str)]) -> bool {
 }
 
 #[test]
+fn an_allow_does_not_reuse_the_cached_result_of_a_deny() {
+    let statement = |effect, resource| {
+        serde_json::json!({
+            "Effect": effect, "Action": "s3:DeleteObject", "Resource": resource,
+            "Condition": { "IpAddress": { "aws:SourceIp": "10.1.0.0/16" } },
+        })
+    };
+    let statements =
+        [statement("Deny", "arn:aws:s3:::b/locked"), statement("Allow", "arn:aws:s3:::b/photo")];
+    let text = serde_json::json!({ "Version": "2012-10-17", "Statement": statements });
+    let policy = Policy::for_identity(&text.to_string()).unwrap();
+    let request = request(&[]);
+    request.work().note_unknown_address();
+    // Results are cached only in a request that has done much work.
+    request.work().spend(MAX_STEPS / 2);
+    for arn in ["arn:aws:s3:::b/locked", "arn:aws:s3:::b/photo"] {
+        assert!(!allows(&policy, "bob", Action::DeleteObject, arn, &request), "{arn}");
+    }
+}
+
+#[test]
 fn each_operator_compares_as_documented() {
     for (operator, operands, matching, other) in [
         ("StringEquals", r#"["a*","b"]"#, "a*", "ab"),
