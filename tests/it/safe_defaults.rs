@@ -121,14 +121,17 @@ fn the_address_behind_an_unlisted_proxy_meets_no_allow_and_every_deny() {
 #[test]
 fn a_mistyped_role_gives_no_session_without_a_session_policy() {
     let store = Store::start();
-    let assume = |more: &str| {
+    let assume = |role: &str, more: &str| {
         let form = format!(
             "Action=AssumeRole&Version=2011-06-15&RoleSessionName=test\
-             &RoleArn=arn:aws:iam::123456789012:role/uplaoder{more}"
+             &RoleArn=arn:aws:iam::123456789012:{role}{more}"
         );
         store.signed("POST /", &FORM, &form)
     };
-    assert_eq!(assume("").status, 200, "a store without roles takes any ARN");
+    let mistyped = ["role/uplaoder", "roles/uploader", "role:uploader", "uploader"];
+    for role in mistyped {
+        assert_eq!(assume(role, "").status, 200, "a store without roles takes any ARN");
+    }
 
     let dir = tempfile::tempdir().unwrap();
     let trust = json!({
@@ -141,9 +144,11 @@ fn a_mistyped_role_gives_no_session_without_a_session_policy() {
     let (is_applied, output) = s3(&store.server, &["apply", file.to_str().unwrap()]);
     assert!(is_applied, "{output}");
 
-    refused(assume(""), 403, "AccessDenied");
     let narrow = policy(&[json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" })]);
-    assert_eq!(assume(&format!("&Policy={narrow}")).status, 200);
+    for role in mistyped {
+        refused(assume(role, ""), 403, "AccessDenied");
+        assert_eq!(assume(role, &format!("&Policy={narrow}")).status, 200);
+    }
 }
 
 #[test]

@@ -36,8 +36,8 @@ pub enum RequestedRole {
     /// The ARN is only a placeholder. As on MinIO, applications send an arbitrary ARN to get a
     /// session with their own permissions.
     Placeholder,
-    /// The ARN names a missing role of another account, in a store that has roles. It may be a
-    /// placeholder or a typing error, and comes with a message that says so.
+    /// The ARN names a missing role of another account, or lacks `role/`, in a store that has roles.
+    /// It may be a placeholder or a typing error, and comes with a message that says so.
     Doubtful(String),
     /// The ARN names a role that is missing or ambiguous, with a message that says so. It must not
     /// count as a placeholder, because the role's permissions may be far fewer than the caller's
@@ -48,8 +48,10 @@ pub enum RequestedRole {
 /// Resolves a `RoleArn`. As on AWS, the case of the role's name and any path before it are ignored.
 pub async fn find_role(store: &Store, arn: &str) -> Result<RequestedRole> {
     let lowercase = arn.to_ascii_lowercase();
-    let Some((before, _)) = lowercase.split_once("role/") else {
-        return Ok(RequestedRole::Placeholder);
+    let before = match lowercase.split_once("role/") {
+        Some((before, _)) => before,
+        None if lowercase.trim().starts_with("arn:aws:iam:") => return mistyped(store, arn).await,
+        None => return Ok(RequestedRole::Placeholder),
     };
     let name = arn.trim().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     if let Some(found) = exactly(store, name).await? {
@@ -67,17 +69,25 @@ pub async fn find_role(store: &Store, arn: &str) -> Result<RequestedRole> {
             None => "was deleted",
         },
         [] if roles.is_empty() => return Ok(RequestedRole::Placeholder),
-        [] if !before.contains(ACCOUNT) => {
-            return Ok(RequestedRole::Doubtful(format!(
-                "the role {} does not exist: correct its name, or for a session with the caller's own \
-                 permissions, send a session policy",
-                name.escape_debug()
-            )));
-        }
+        [] if !before.contains(ACCOUNT) => return Ok(doubtful(name)),
         [] => "does not exist",
         _ => "could be one of several whose names differ only in case",
     };
     Ok(RequestedRole::Missing(format!("the role {} {cause}", name.escape_debug())))
+}
+
+/// Resolves an ARN of IAM that lacks `role/`.
+async fn mistyped(store: &Store, arn: &str) -> Result<RequestedRole> {
+    let has_roles = !names(store, Table::Roles).await?.is_empty();
+    Ok(if has_roles { doubtful(arn) } else { RequestedRole::Placeholder })
+}
+
+fn doubtful(role: &str) -> RequestedRole {
+    RequestedRole::Doubtful(format!(
+        "the role {} does not exist: correct its name, or for a session with the caller's own \
+         permissions, send a session policy",
+        role.escape_debug()
+    ))
 }
 
 async fn exactly(store: &Store, name: &str) -> Result<Option<RequestedRole>> {
