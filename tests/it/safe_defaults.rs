@@ -169,6 +169,11 @@ fn a_copy_keeps_its_sources_encryption() {
         );
         store.ok(&format!("POST {upload}"), &[], &parts);
 
+        let mixed = store.begin_upload("/bucket/mixed", &[]);
+        store.ok(&format!("PUT {mixed}&partNumber=2"), &[], "plaintext");
+        let copied = store.signed(&format!("PUT {mixed}&partNumber=1"), &source, "");
+        refused(copied, 400, "InvalidRequest");
+
         for key in ["whole", "in-parts"] {
             let copy = store.ok(&format!("GET /bucket/{key}"), &[], "");
             assert_eq!(copy.text(), "a secret text");

@@ -70,7 +70,9 @@ impl Stages {
         send("PUT /bucket/app/key", &headers, text).await;
         send(&format!("PUT /bucket/{text}"), &[], text).await;
         cluster.begin_upload(owner, &format!("/bucket/{text}"), &[]).await;
-        let upload = cluster.begin_upload(owner, "/bucket/app/key", &[]).await;
+        // An upload with a part in plaintext would refuse a copy of the encrypted object.
+        let encrypted = [("x-amz-server-side-encryption", "AES256")];
+        let upload = cluster.begin_upload(owner, "/bucket/app/key", &encrypted).await;
         send(&format!("PUT {upload}&partNumber=1"), &[], text).await;
         let filled = bucket_rows(&cluster.catalog);
 

@@ -59,8 +59,9 @@ pub async fn create(
     }
 }
 
-/// Encrypts an upload that has neither encryption nor parts yet, because its first part is copied from
-/// an encrypted object. Clients copy large objects in parts, and do not name their encryption.
+/// Encrypts an upload that has no encryption, because a part is copied from an encrypted object.
+/// Clients copy large objects in parts, and do not name their encryption. Fails if the upload already
+/// has a part in plaintext.
 pub async fn inherit_encryption(
     store: &Store,
     path: ObjectPath<'_>,
@@ -70,11 +71,18 @@ pub async fn inherit_encryption(
     let mut txn = store.begin();
     loop {
         let upload = find(store, path, id).await?;
-        if upload.value.encryption.is_some()
-            || upload.value.closed_by.is_some()
-            || !txn.first::<Part>(keys::parts(id), 1).await?.is_empty()
-        {
+        if upload.value.encryption.is_some() || upload.value.closed_by.is_some() {
             return Ok(());
+        }
+        if !txn.first::<Part>(keys::parts(id), 1).await?.is_empty() {
+            // A concurrent copy may have encrypted the upload, and then stored that part.
+            if find(store, path, id).await?.value.encryption.is_some() {
+                return Ok(());
+            }
+            return Err(Error::InvalidRequest(
+                "the source is encrypted, and this upload already has a part in plaintext: send \
+                 x-amz-server-side-encryption with CreateMultipartUpload",
+            ));
         }
         let (envelope, _) = Envelope::new(&store.keyring, path, sse)?;
         txn.require(&upload);
