@@ -138,6 +138,46 @@ fn a_key_that_was_deleted_without_its_master_key_takes_a_new_secret() {
 }
 
 #[test]
+#[ignore = "scenario"]
+fn scenario_a_key_takes_a_new_secret_once_its_lost_master_key_is_forgotten() {
+    let dir = tempfile::tempdir().unwrap();
+    let key_file = dir.path().join("keys");
+    let keys = format!("--s3-key-file={}", key_file.display());
+    let add_master_key = || {
+        let added = run(dulse().args(["s3", "master-key", "add", "--key-file"]).arg(&key_file));
+        assert!(added.status.success(), "{added:?}");
+    };
+    add_master_key();
+    let mut server = Server::builder().flag(&keys).start();
+    let file = declare(&dir, &json!({ "users": [{ "name": "app", "secret-key-file": "secret" }] }));
+    let apply = |server: &Server, secret: &str| {
+        fs::write(dir.path().join("secret"), secret).unwrap();
+        succeed(server, &["apply", &file, &keys])
+    };
+    let lost = eventually("the master key is active", LIMIT, || {
+        let listed = succeed(&server, &["master-key", "list"]);
+        let line = listed.lines().find(|line| line.split_whitespace().any(|it| it == "active"))?;
+        let is_fingerprint = |word: &&str| word.len() == 16;
+        line.split_whitespace().find(is_fingerprint).map(str::to_owned)
+    });
+    apply(&server, "the-first-secret");
+
+    server.kill9();
+    fs::remove_file(&key_file).unwrap();
+    add_master_key();
+    server.restart();
+    eventually("the replacement", LIMIT, || {
+        s3(&server, &["master-key", "list", "--replace", &lost]);
+        s3(&server, &["key", "delete", "app", &keys]);
+        let listed = s3(&server, &["master-key", "list"]).1;
+        listed.contains("retired").then_some(())
+    });
+    s3(&server, &["master-key", "list", "--forget", &lost]);
+    let report = apply(&server, "the-second-secret");
+    assert!(report.contains("create access key"), "{report}");
+}
+
+#[test]
 fn a_command_keeps_the_declared_policies_that_it_does_not_name() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::builder().start();

@@ -10,6 +10,7 @@ use crate::{
     metadata::{
         codec::{self, RowValue},
         encryption::{
+            activation::Activations,
             keyring::Keyring,
             secret_keys::{SealedSecret, StoredSecret},
         },
@@ -73,7 +74,8 @@ fn remember<T: PartialEq>(known: &mut Vec<T>, secret: T) {
     known.truncate(MAX_SECRETS);
 }
 
-/// Whether this secret of the access key was revoked, or may have been.
+/// Whether this secret of the access key was revoked, or may have been. A revocation whose master key
+/// is lost and forgotten does not count, because it would match every secret.
 pub async fn contains(
     catalog: &dyn Catalog,
     keyring: &Keyring,
@@ -81,7 +83,15 @@ pub async fn contains(
     secret_key: &str,
 ) -> Result<bool> {
     let row = codec::get::<RevokedSecrets>(catalog, Table::RevokedSecrets.key(access_key)).await?;
-    Ok(row.is_some_and(|row| row.value.contains(keyring, access_key, secret_key)))
+    let Some(mut revoked) = row.map(|row| row.value) else { return Ok(false) };
+    let activations = codec::get::<Activations>(catalog, Table::MasterKeys.prefix()).await?;
+    let Activations { active, retired, .. } = activations.map(|row| row.value).unwrap_or_default();
+    revoked.sealed.retain(|SealedSecret { master_key, .. }| {
+        active.contains(master_key)
+            || retired.contains(master_key)
+            || keyring.secret(master_key).is_ok()
+    });
+    Ok(revoked.contains(keyring, access_key, secret_key))
 }
 
 fn digest(access_key: &str, secret_key: &str) -> String {
