@@ -1,15 +1,32 @@
 //! What a gateway publishes about its background work shows in health, status, metrics and the page.
 
+use std::time::Duration;
+
 use dulse_cli_roles::s3_catalog::S3Catalog;
 use dulse_client::Client;
 use dulse_shared::wire::{Commit, GatewayReport, S3Status};
+use reqwest::Method;
 use serde_json::json;
 
 use crate::{
     backup::commands::call_master,
-    harness::{Role, Server, dulse, run},
-    http::{get, runtime},
+    harness::{Role, Server, dulse, eventually, run},
+    http::{get, runtime, send},
 };
+
+#[test]
+fn a_gateway_of_an_earlier_release_is_a_risk() {
+    let master = Server::builder().role(Role::Master).start();
+    let _volume = master.volume_server().start();
+    let url = format!("http://{}{}", master.master_cluster_address(), GatewayReport::ROUTE);
+    let headers = [("content-type", "application/json"), ("dulse-feature-level", "8")];
+    let report = json!({ "run": 7, "address": "old:8333" }).to_string();
+    eventually("the finding", Duration::from_secs(30), || {
+        send(Method::POST, &url, &headers, report.clone().into());
+        let health = get(&format!("{}/cluster/health", master.master_url())).text();
+        health.contains("the S3 gateway at old:8333 runs an earlier release").then_some(())
+    });
+}
 
 #[test]
 fn quarantine_and_backlog_are_information_and_findings_are_risks() {

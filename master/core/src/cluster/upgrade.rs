@@ -27,6 +27,8 @@ const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(15);
 const ACTIVATION_POLL: Duration = Duration::from_millis(50);
 /// The time after a master's start by which every running volume server has reported to it.
 const REPORT_WAIT: Duration = Duration::from_millis(700);
+/// The same time for S3 gateways, which report every three seconds while another master is silent.
+const GATEWAY_REPORT_WAIT: Duration = Duration::from_millis(3_500);
 /// The pause between attempts at the automatic raise.
 const RAISE_PAUSE: Duration = Duration::from_millis(200);
 /// The timeout of a leader's finalization, which waits for every server to enforce the level.
@@ -49,7 +51,7 @@ pub async fn finalize(cluster: &Cluster, peers: &PeerClient) -> Result<Finalized
     let previous_level = cluster.feature_level();
     let feature_level = FeatureLevel::HIGHEST;
     if previous_level < feature_level {
-        await_reports(cluster).await;
+        await_reports(cluster, GATEWAY_REPORT_WAIT).await;
         let mut servers = other_masters(cluster);
         servers.extend(volume_servers(cluster));
         raise(cluster, peers, &servers, feature_level).await?;
@@ -110,7 +112,7 @@ async fn raise_as_leader(cluster: &Cluster, peers: &PeerClient) -> Result<(), St
     let level = FeatureLevel::LOWEST;
     // A recovery commits its volumes first, so that the raise treats them as inherited.
     let _no_recovery = cluster.admissions.read().await;
-    await_reports(cluster).await;
+    await_reports(cluster, REPORT_WAIT).await;
     let mut servers = other_masters(cluster);
     servers.extend(volume_servers(cluster));
     // A server that counts as down is asked too, because an old one may be unable to report.
@@ -181,10 +183,10 @@ pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     })
 }
 
-/// Waits until every running volume server has had time to report. A server without volumes is
-/// known only from its heartbeats.
-async fn await_reports(cluster: &Cluster) {
-    sleep(REPORT_WAIT.saturating_sub(cluster.clock.since(cluster.started))).await;
+/// Waits until this master has run for `uptime`. A gateway, or a volume server without volumes, is
+/// known only from its reports.
+async fn await_reports(cluster: &Cluster, uptime: Duration) {
+    sleep(uptime.saturating_sub(cluster.clock.since(cluster.started))).await;
 }
 
 async fn raise(

@@ -72,12 +72,24 @@ pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
     Some(status)
 }
 
-/// The findings in the S3 `status`, plus those about catalog migration, catalog faults and lost
-/// data. All have the verdict "at risk". Do not call it inside [`Cluster::read`].
+/// The findings in the S3 `status`, plus those about catalog migration, catalog faults, lost
+/// data and old gateways. All have the verdict "at risk". Do not call it inside [`Cluster::read`].
 pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Finding> {
     let published = status.iter().flat_map(|status| &status.findings);
     let published = published.map(|(code, message)| Finding::reported(code, message));
-    published.chain(migration(cluster)).chain(fault(cluster)).chain(data_loss(cluster)).collect()
+    let own = [migration(cluster), fault(cluster), data_loss(cluster), old_gateways(cluster)];
+    published.chain(own.into_iter().flatten()).collect()
+}
+
+fn old_gateways(cluster: &Cluster) -> Option<Finding> {
+    let old = cluster.gateways.below(cluster.feature_level(), cluster.clock.boot());
+    (!old.is_empty()).then(|| {
+        let sentence = format!(
+            "the S3 gateway at {} runs an earlier release, and can serve no request: upgrade it",
+            listed(&old, 3, ", ")
+        );
+        Finding::new(FindingCode::S3StatusInvalid, sentence)
+    })
 }
 
 fn data_loss(cluster: &Cluster) -> Option<Finding> {
