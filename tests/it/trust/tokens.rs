@@ -2,7 +2,7 @@
 
 use super::{ADMIN_TOKEN, Files, LIMIT, OWNER, OWNERS_PROXY, fid_of};
 use crate::{
-    harness::{Server, eventually},
+    harness::{Role, Server, eventually},
     http::get,
 };
 
@@ -53,4 +53,17 @@ fn an_added_volume_server_without_the_read_key_gets_no_files() {
         let url = OWNER.submit(&server, &format!("collection=c{number}"), "secret");
         assert_eq!(get(&url).status, 401, "{url}");
     }
+}
+
+#[test]
+fn an_upload_names_the_only_volume_server_if_it_lacks_the_read_key() {
+    let files = Files::new();
+    let read_key = files.flag("jwt-read-signing-key-file", "read");
+    let master = Server::builder().role(Role::Master).flag(read_key).start();
+    let keyless = master.volume_server().start();
+    let cause = format!("{} gets no volumes", keyless.volume_url().replace("http://", ""));
+    eventually("the cause", LIMIT, || {
+        let refusal = OWNER.send("POST", &format!("{}/dir/assign", master.master_url()), "");
+        refusal.text().contains(&cause).then_some(())
+    });
 }

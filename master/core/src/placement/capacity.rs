@@ -167,7 +167,10 @@ pub(crate) fn all_capacities(
 ) -> Result<Vec<ServerCapacity>, PlacementError> {
     let servers: Vec<_> = topology.alive().filter(|s| takes_volumes(state, s)).collect();
     if servers.is_empty() {
-        return Err(PlacementError::NoServer);
+        return Err(match topology.alive().find(|server| is_empty_with_other_access(server)) {
+            Some(server) => PlacementError::OtherAccess(server.url.clone()),
+            None => PlacementError::NoServer,
+        });
     }
     let has_disk = |dirs: &[DirReport]| dirs.iter().any(|d| d.disk == *disk);
     let suited = servers.into_iter().filter(|server| has_disk(&server.dirs));
@@ -247,7 +250,10 @@ fn reserved_slots(
 /// Whether a server may be given replicas. An empty one may not while its access settings differ from
 /// the master's, because it might serve them without a token.
 pub fn takes_replicas(server: &VolumeServer) -> bool {
-    let has_other_access =
-        || server.warnings.iter().any(|it| it.code == FindingCode::OtherAccess.as_str());
-    server.takes_writes() && !(server.volumes.is_empty() && has_other_access())
+    server.takes_writes() && !is_empty_with_other_access(server)
+}
+
+fn is_empty_with_other_access(server: &VolumeServer) -> bool {
+    server.volumes.is_empty()
+        && server.warnings.iter().any(|it| it.code == FindingCode::OtherAccess.as_str())
 }

@@ -12,6 +12,8 @@ pub(crate) const NO_WRITABLE_VOLUMES: &str = "no writable volumes: ";
 #[error("{}{}", self.prefix(), self.cause())]
 pub enum PlacementError {
     NoServer,
+    /// No server accepts volumes, and this one would if its access settings were the master's.
+    OtherAccess(String),
     NoSuchDisk(String),
     /// Every server has run out of volume slots or is low on space.
     Full,
@@ -37,7 +39,7 @@ impl PlacementError {
     /// What a client's error says before the cause.
     pub(crate) fn prefix(&self) -> &'static str {
         match self {
-            Self::NoServer | Self::NoSuchDisk(_) => "",
+            Self::NoServer | Self::OtherAccess(_) | Self::NoSuchDisk(_) => "",
             _ => NO_WRITABLE_VOLUMES,
         }
     }
@@ -48,6 +50,10 @@ impl PlacementError {
             Self::NoServer => "no volume server is connected: start one with `dulse volume --dir \
                                DIR --master HOST:PORT`, using this master's address"
                 .to_owned(),
+            Self::OtherAccess(url) => format!(
+                "volume server {url} gets no volumes, because its signing keys or --s3-only differ \
+                 from the master's: restart it with the same settings"
+            ),
             Self::NoSuchDisk(disk) => format!(
                 "no volume server has a disk of type {disk:?}: start one with `dulse volume --dir \
                  DIR:{disk}`, or omit the `disk` parameter"
