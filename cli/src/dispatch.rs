@@ -35,7 +35,7 @@ fn run_command(cli: Cli) -> Result<(), Exit> {
     telemetry::init(cli.log_format == "json" || minio.is_some_and(MinioArgs::logs_json));
     // `dulse minio` replaces itself with a command that gives this warning.
     if minio.is_none() {
-        unknown_variables::check(cli.command.is_role())?;
+        unknown_variables::check(&cli)?;
     }
     for warning in &cli.warnings {
         tracing::warn!("{warning}");

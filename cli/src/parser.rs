@@ -24,7 +24,7 @@ use super::{
     seaweedfs_flags::{self, Rewritten},
     server_file::ServerCommands,
     service_links,
-    settings::Settings,
+    settings::{Settings, unset_variables},
     surprising_values,
 };
 
@@ -64,6 +64,9 @@ pub(crate) struct Cli {
     /// Warnings about the settings, which wait until the log's format is known.
     #[arg(skip)]
     pub(super) warnings: Vec<String>,
+    /// The environment variables of the command's flags that have no value.
+    #[arg(skip)]
+    pub(super) unset_variables: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -132,8 +135,10 @@ impl Cli {
         })?;
         let cli = Self::from_arg_matches(&matches).map_err(Exit::Clap)?;
         let (name, given) = innermost(&matches);
-        warnings.extend(surprising_values::warnings(&name, subcommand(&parser, &name), given));
-        Ok(Self { name, warnings, ..cli })
+        let command = subcommand(&parser, &name);
+        warnings.extend(surprising_values::warnings(&name, command, given));
+        let unset_variables = unset_variables(&name, command, given);
+        Ok(Self { name, warnings, unset_variables, ..cli })
     }
 
     /// The full name of the command in `args`, even if they are invalid.

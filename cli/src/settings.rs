@@ -171,6 +171,14 @@ pub(super) fn flags_of(command: &Command) -> impl Iterator<Item = &Arg> {
     })
 }
 
+/// The variables of those flags of the command `name` to which no source has given a value.
+pub(super) fn unset_variables(name: &str, command: &Command, given: &ArgMatches) -> Vec<String> {
+    let is_unset = |flag: &&Arg| {
+        given.get_raw(flag.get_id().as_str()).into_iter().flatten().all(OsStr::is_empty)
+    };
+    flags_of(command).filter(is_unset).flat_map(|flag| variables_of(name, flag)).collect()
+}
+
 /// The names of a flag's environment variables, in order of precedence. A flag that declares none
 /// has one for its name and one for each alias, like `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of
 /// `dulse cluster wait`.

@@ -32,8 +32,9 @@ const WITHOUT_FLAG: [&str; 7] = [
 const DEVELOPMENT_PREFIXES: [&str; 4] = ["DULSE_AWS", "DULSE_COMMIT", "DULSE_RIG", "DULSE_TEST_"];
 
 /// Logs each unknown `DULSE_…` variable with the nearest known name. It never logs a value, which
-/// may be a secret. Fails for a server if a variable only lacks its `_FILE`.
-pub(super) fn check(is_server: bool) -> Result<(), Exit> {
+/// may be a secret. Fails for a server if a variable only lacks its `_FILE`, and nothing else has
+/// named that file.
+pub(super) fn check(cli: &Cli) -> Result<(), Exit> {
     let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let names: BTreeSet<String> = names.filter(|name| is_meant_as_setting(name)).collect();
     if names.is_empty() {
@@ -43,7 +44,7 @@ pub(super) fn check(is_server: bool) -> Result<(), Exit> {
     collect_variables("dulse", &Cli::command(), &mut known);
     for name in names.difference(&known) {
         let of_file = format!("{name}_FILE");
-        if is_server && known.contains(&of_file) && is_set(name) && !is_set(&of_file) {
+        if cli.command.is_role() && cli.unset_variables.contains(&of_file) && is_set(name) {
             return Err(Exit::Usage(format!(
                 "{name} is not read, so this server would run without it: put the value in a file, \
                  and set {of_file} to its path"

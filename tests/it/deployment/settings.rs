@@ -66,6 +66,17 @@ fn a_secret_in_place_of_its_file_stops_the_start() {
 }
 
 #[test]
+fn a_secret_beside_its_file_is_only_warned_about() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("token");
+    let token = "0123456789abcdef0123456789abcdef";
+    fs::write(&file, token).unwrap();
+    let server = Server::builder().flag(format!("--admin-token-file={}", file.display()));
+    let server = server.env("DULSE_ADMIN_TOKEN", token).start();
+    assert!(server.stderr().contains("unknown environment variable DULSE_ADMIN_TOKEN"));
+}
+
+#[test]
 fn only_an_open_fid_api_is_warned_about() {
     for is_closed in [false, true] {
         let server = Server::builder().flag("--bind=0.0.0.0").flag("--advertise=127.0.0.1");
