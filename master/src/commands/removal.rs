@@ -7,6 +7,7 @@ mod drain;
 mod last_copy;
 mod obstacle;
 mod remaining;
+mod saved_files;
 
 use std::{collections::BTreeSet, time::Duration};
 

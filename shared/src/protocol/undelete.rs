@@ -107,3 +107,27 @@ pub struct DiskSpace {
 impl DiskSpace {
     pub const ROUTE: &str = "/admin/deleted/space";
 }
+
+/// The times of a server's first and last saved file or gap of one volume. `GET` on [`Self::ROUTE`]
+/// returns all.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct SavedPeriod {
+    pub volume: VolumeId,
+    pub first: Ts,
+    pub last: Ts,
+}
+
+impl SavedPeriod {
+    pub const ROUTE: &str = "/admin/deleted/periods";
+}
+
+/// Has a member of the volume record that versions which ended up to this time may be lost.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LeaveGap {
+    pub volume: VolumeId,
+    pub until: Ts,
+}
+
+impl LeaveGap {
+    pub const ROUTE: &str = "/admin/deleted/gap";
+}

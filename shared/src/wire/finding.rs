@@ -307,5 +307,5 @@ finding_codes! {
          `--trusted-clients none` on a shared machine";
     // Undelete
     UndeleteGap = "UNDELETE_GAP", Notice,
-        "Keep more disk space free, unless `dulse volume vacuum --erase` was the cause";
+        "Keep more disk space free, unless an erase or a drain was the cause";
 }

@@ -152,6 +152,25 @@ fn a_silent_server_may_hide_the_right_version() {
 
 #[test]
 #[ignore = "scenario"]
+fn scenario_a_drain_leaves_a_gap_for_the_saved_files_that_stay_behind() {
+    let master = Server::builder().role(Role::Master).start();
+    let mut leaving = master.volume_server().start();
+    let site = Site::of(&master, &leaving);
+    let fid = site.store("", "", b"photo");
+    site.delete(&fid);
+    site.expect(0, VACUUM);
+    let _staying = master.volume_server().start();
+
+    let address = leaving.volume_address();
+    let printed = site.expect(0, &format!("cluster drain {address}"));
+    assert!(printed.contains("can be undeleted only while it runs"), "{printed}");
+    leaving.kill9();
+    site.expect(0, &format!("cluster forget {address}"));
+    assert!(site.expect(1, "undelete --since=1h").contains("has not kept all files"));
+}
+
+#[test]
+#[ignore = "scenario"]
 fn scenario_an_undelete_uses_the_space_of_the_saved_files_that_it_has_emptied() {
     let Some(mount_point) = mount_point() else { return };
     let master = Server::builder().role(Role::Master).start();

@@ -84,8 +84,8 @@ pub(super) fn plan(
                 stamp_text(*until)
             ),
             None => {
-                "no deleted version was found: it never existed, had a TTL, or was deleted before \
-                     --keep-deleted; try `dulse restore`"
+                "no deleted version was found: it never existed, had a TTL, was deleted before \
+                     --keep-deleted, or was on a lost disk; try `dulse restore`"
                     .to_owned()
             }
         })

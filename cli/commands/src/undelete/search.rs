@@ -198,7 +198,7 @@ impl<'a> Searcher<'a> {
                 let until = stamp_text(*until);
                 doubts.push(format!(
                     "volume {id} has not kept all files that were deleted until {until}, because of an \
-                     erase or a lack of space: choose a later --since"
+                     erase, a drain or a lack of space: choose a later --since"
                 ));
             }
         }

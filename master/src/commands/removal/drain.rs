@@ -35,6 +35,7 @@ use dulse_shared::{
 use super::{
     obstacle::{obstacles, type_changes},
     remaining::check_others,
+    saved_files::leave_gaps,
 };
 use crate::commands::{
     colocation::{ShutdownEffect, departure},
@@ -363,10 +364,12 @@ async fn conclude(
             }
         }
     }
+    let remark = leave_gaps(cluster, peers, servers).await;
+    let remark = remark.map(|remark| format!("; {remark}")).unwrap_or_default();
     let Some(files) = unrepaired else {
         return Ok(completed(match remaining {
-            Some(why) => format!("{address} has no volumes left, but {why}"),
-            None => format!("{address} is drained and can be shut down"),
+            Some(why) => format!("{address} has no volumes left, but {why}{remark}"),
+            None => format!("{address} is drained and can be shut down{remark}"),
         }));
     };
     let message = format!(

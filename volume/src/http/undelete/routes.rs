@@ -1,4 +1,4 @@
-//! Dispatches the calls of an undelete, and reports the space that it may use.
+//! Dispatches the calls of an undelete, and reports the saved files and the space that it may use.
 
 use std::{collections::BTreeMap, io};
 
@@ -11,7 +11,7 @@ use axum::{
 use dulse_shared::{
     protocol::{
         json_request::JsonRequest,
-        undelete::{DiskSpace, Search, Undelete},
+        undelete::{DiskSpace, LeaveGap, SavedPeriod, Search, Undelete},
     },
     wire::{Code, FeatureLevel, Problem},
 };
@@ -29,6 +29,8 @@ pub(crate) fn routes(gateway_port: PublicPort) -> Router {
         .route(Search::ROUTE, post(start_search))
         .route(Undelete::ROUTE, post(undelete))
         .route(DiskSpace::ROUTE, get(space))
+        .route(SavedPeriod::ROUTE, get(periods))
+        .route(LeaveGap::ROUTE, post(leave_gap))
         .with_state(gateway_port)
 }
 
@@ -52,8 +54,40 @@ async fn undelete(
 }
 
 async fn space(State(port): State<PublicPort>) -> Result<Json<Vec<DiskSpace>>, Problem> {
-    let disks = on_blocking_pool(move || disks_of(&port.settings.store)).await;
-    disks.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
+    on_blocking_pool(move || disks_of(&port.settings.store)).await.map(Json).map_err(internal)
+}
+
+async fn periods(State(port): State<PublicPort>) -> Result<Json<Vec<SavedPeriod>>, Problem> {
+    on_blocking_pool(move || periods_of(&port.settings.store)).await.map(Json).map_err(internal)
+}
+
+async fn leave_gap(
+    State(port): State<PublicPort>,
+    JsonRequest(LeaveGap { volume: id, until }): JsonRequest<LeaveGap>,
+) -> Result<Json<()>, Problem> {
+    let missing = || Problem::new(Code::VolumeNotFound, format!("volume {id} is not here"));
+    let volume = port.settings.store.volume(id).ok_or_else(missing)?;
+    let record =
+        move || volume.dir().space().move_to_trash(|trash| trash.leave_gap(volume.name(), until));
+    on_blocking_pool(record).await.map(Json).map_err(internal)
+}
+
+fn internal(error: io::Error) -> Problem {
+    Problem::new(Code::Internal, error.to_string())
+}
+
+fn periods_of(store: &Store) -> io::Result<Vec<SavedPeriod>> {
+    let mut periods = BTreeMap::new();
+    for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
+        let files = dir.trash().saved_files()?.into_iter().chain(dir.trash().gaps()?);
+        for SavedFile { volume, at, .. } in files {
+            let period =
+                periods.entry(volume).or_insert(SavedPeriod { volume, first: at, last: at });
+            period.first = period.first.min(at);
+            period.last = period.last.max(at);
+        }
+    }
+    Ok(periods.into_values().collect())
 }
 
 fn disks_of(store: &Store) -> io::Result<Vec<DiskSpace>> {
