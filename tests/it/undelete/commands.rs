@@ -4,6 +4,7 @@ use reqwest::Method;
 
 use super::{VACUUM, now};
 use crate::{
+    backup::commands::{back_up, succeeds},
     capacity::{mount_point, on_small_disk},
     harness::{Role, Server},
     http::send,
@@ -129,6 +130,25 @@ fn a_file_returns_only_with_all_its_chunks_whenever_they_were_deleted() {
     assert_eq!(site.read(&whole), Some(body(1, 300)));
     assert_eq!(site.read(&interrupted), Some(body(2, 300)));
     assert_eq!(site.read(&broken), None);
+}
+
+#[test]
+fn a_file_that_a_backup_brought_back_is_live_and_can_be_undeleted_again() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let fid = site.store("", "", b"photo");
+    let (volume, _) = fid.split_once(',').unwrap();
+    let backup = back_up(&server);
+    site.delete(&fid);
+    site.expect(0, VACUUM);
+    site.expect(0, &format!("volume delete {volume} --yes"));
+    succeeds(&server, &format!("volume restore {volume} --from"), backup.path());
+    assert!(site.list(&["--deleted"]).is_empty());
+
+    let since = now();
+    site.delete(&fid);
+    assert!(site.expect(0, &format!("undelete --since={since}")).contains("1 restored"));
+    assert_eq!(site.read(&fid).unwrap(), b"photo");
 }
 
 #[test]

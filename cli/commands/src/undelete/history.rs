@@ -37,7 +37,7 @@ pub(super) struct Member {
 /// The known versions of one fid.
 #[derive(Default)]
 pub(crate) struct History {
-    /// In the order of their stamps.
+    /// In the order of their stamps. A version ends again after its volume is restored from a backup.
     pub(super) ended: Vec<EndedVersion>,
     /// The newest version that a member has reported as live.
     reported_live: Option<Version>,
@@ -93,13 +93,10 @@ impl Findings {
 
 impl History {
     fn add_ended(&mut self, version: Version, ended: Ts, copy: (ServerNumber, RecordPlace)) {
-        let stamp = version.needle.stamp;
-        let found = self.ended.binary_search_by_key(&stamp, |known| known.version.needle.stamp);
-        match found {
+        let times = |known: &EndedVersion| (known.version.needle.stamp, known.ended);
+        match self.ended.binary_search_by_key(&(version.needle.stamp, ended), times) {
             Ok(at) => {
                 let known = &mut self.ended[at];
-                // A stub that has switched late may lack the delete, and know only the later restore.
-                known.ended = known.ended.min(ended);
                 if !known.copies.contains(&copy) {
                     known.copies.push(copy);
                 }
@@ -108,10 +105,12 @@ impl History {
         }
     }
 
-    /// The live version. One member may report it while another already knows of its end.
+    /// The live version. One member may report it while another already knows of its end. A saved file
+    /// proves no end, because it may be older than a restore of the volume.
     pub(crate) fn live(&self) -> Option<&Version> {
         let has_ended = |live: &Version| {
-            self.ended.iter().any(|known| known.version.needle.stamp == live.needle.stamp)
+            let ends = self.ended.iter().filter(|it| it.version.needle.stamp == live.needle.stamp);
+            ends.flat_map(|it| &it.copies).any(|(_, place)| place.saved_at.is_none())
         };
         self.reported_live.as_ref().filter(|live| !has_ended(live))
     }
