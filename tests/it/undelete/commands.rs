@@ -213,3 +213,26 @@ fn scenario_an_undelete_uses_the_space_of_the_saved_files_that_it_has_emptied() 
         assert!(site.read(fid).as_ref() == Some(content), "{fid}");
     }
 }
+
+#[test]
+fn an_undelete_that_would_fill_the_disk_before_its_last_file_restores_nothing() {
+    let Some(mount_point) = mount_point() else { return };
+    let master = Server::builder().role(Role::Master).start();
+    // No automatic vacuum frees space before the disk is nearly full.
+    let disk = master.volume_server().flag("--min-free-space=4MB").flag("--garbage-threshold=1");
+    let disk = on_small_disk(disk, &mount_point, 64).start();
+    let site = Site::of(&master, &disk);
+    let fids = Vec::from_iter((0..40).map(|seed| site.store("", "", &body(seed, 1 << 20))));
+    // The disk has space for 16 of these.
+    let deleted = Vec::from_iter(fids.iter().skip(1).step_by(2).chain(fids.iter().step_by(4)));
+    deleted.iter().for_each(|fid| site.delete(fid));
+
+    for flags in ["", " --dry-run"] {
+        let printed = site.expect(1, &format!("undelete --since=1h{flags}"));
+        assert!(printed.contains("too little space for all these files"), "{printed}");
+    }
+    assert!(deleted.iter().all(|fid| site.read(fid).is_none()));
+    // Whether all return depends on the vacuum that the filled disk starts.
+    site.command(&["undelete", "--since=1h", "--incomplete"]);
+    assert!(deleted.iter().any(|fid| site.read(fid).is_some()));
+}

@@ -53,8 +53,8 @@ pub struct UndeleteArgs {
     /// Also undo overwrites. --since must then be a time. The replaced content can be undeleted in turn.
     #[arg(long)]
     overwrite: bool,
-    /// Go on although a server is down or deleted files were not kept. A file may then get another version
-    /// than the one that you mean.
+    /// Go on although a server is down, deleted files were not kept, or not all files fit. A file may then
+    /// get another version than the one that you mean.
     #[arg(long)]
     incomplete: bool,
     /// Print what would be restored, and change nothing.
@@ -80,6 +80,7 @@ struct Retry {
 struct Run<'a> {
     searcher: Searcher<'a>,
     selection: Selection,
+    may_be_incomplete: bool,
     report: RefCell<Report>,
 }
 
@@ -121,7 +122,7 @@ impl UndeleteArgs {
             return Err(Exit::Failed(text.to_owned()));
         }
         let report = RefCell::new(Report { is_json: self.output.json, counts: Counts::default() });
-        let run = Run { searcher, selection, report };
+        let run = Run { searcher, selection, may_be_incomplete: self.incomplete, report };
         let progress =
             || format!("so far, of {} files: {}", fids.len(), run.report.borrow().counts);
         let result =
@@ -146,10 +147,22 @@ impl Run<'_> {
         let mut plans = Vec::new();
         for &fid in fids {
             match plan(&findings, fid, self.selection) {
-                Ok(plan) if is_dry_run => self.note(fid, plan.success()),
                 Ok(plan) => plans.push(plan),
                 Err(outcome) => self.note(fid, outcome),
             }
+        }
+        if !self.may_be_incomplete
+            && let Some(server) =
+                Writer::new(&self.searcher, &findings).server_without_space(&plans).await
+        {
+            return Err(Exit::Failed(format!(
+                "{server} has too little space for all these files, so nothing was restored: free space \
+                 on its disk. --incomplete restores those that fit, but a vacuum may then drop the others"
+            )));
+        }
+        if is_dry_run {
+            plans.iter().for_each(|plan| self.note(plan.fid, plan.success()));
+            return Ok(());
         }
         let mut retries = self.write(&findings, plans, true).await;
         for retry in 1..=MAX_RETRIES {

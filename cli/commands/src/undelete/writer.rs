@@ -94,6 +94,16 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Returns a server that cannot take all the files that no vacuum has saved yet. Writing some of them
+    /// would fill its disk, and the next vacuum would then drop the others.
+    pub(super) async fn server_without_space(&self, plans: &[FilePlan<'_>]) -> Option<&str> {
+        let mut budget = Budget::new(plans);
+        self.measure(&mut budget).await;
+        let mut unsaved = plans.iter().filter(|plan| saved_files(plan).next().is_none());
+        let server = unsaved.find_map(|plan| budget.take(self.findings, plan).err())?;
+        Some(&self.searcher.servers[server].url)
+    }
+
     async fn measure(&self, budget: &mut Budget) {
         let members = self.findings.members.values().flat_map(|members| members.keys());
         let servers: BTreeSet<ServerNumber> = members.copied().collect();
