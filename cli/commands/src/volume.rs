@@ -73,7 +73,8 @@ pub enum VolumeCommand {
         garbage_threshold: Option<f64>,
         /// Erase deleted files for good: vacuum all garbage, and empty the trash. Exit code 1 if any may
         /// remain. Backups keep theirs.
-        #[arg(long, conflicts_with = "garbage_threshold")]
+        // A file's chunks are in other volumes than its fid.
+        #[arg(long, conflicts_with_all = ["garbage_threshold", "volume"])]
         erase: bool,
         /// Also erase the deleted volumes and torn tails in the trash.
         #[arg(long, requires = "erase")]
@@ -192,8 +193,8 @@ impl VolumeCommand {
             Self::Scrub { volume, output, admin } => {
                 calls::scrub(&admin.connect()?, volume, output.json).await
             }
-            Self::Vacuum { erase: true, volume, yes, output, admin, .. } => {
-                return erase(&admin.connect()?, volume, yes, output.json).await;
+            Self::Vacuum { erase: true, yes, output, admin, .. } => {
+                return erase(&admin.connect()?, yes, output.json).await;
             }
             Self::Vacuum { volume, garbage_threshold, output, admin, .. } => {
                 calls::vacuum(&admin.connect()?, volume, garbage_threshold, output.json).await

@@ -28,7 +28,7 @@ pub struct Survey {
     pub generations: Vec<(VolumeId, GenerationId)>,
     pub trash: Vec<TrashEntry>,
     /// The files that no vacuum reaches, each described for the operator.
-    pub out_of_reach: Vec<(Option<VolumeId>, String)>,
+    pub out_of_reach: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

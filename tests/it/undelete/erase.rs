@@ -22,7 +22,7 @@ fn an_erase_leaves_no_deleted_file_and_a_gap() {
     let holders = |content: &[u8]| files_with(server.dir(), content);
     eventually("the trash", LIMIT, || holders(&dropped)[0].contains("trash").then_some(()));
 
-    assert!(site.expect(1, "volume vacuum --erase --volume=999").contains("does not exist"));
+    site.expect(2, "volume vacuum --erase --volume=1");
     let printed = site.expect(1, "volume vacuum --erase");
     assert!(printed.contains("dropped_") && printed.contains("--yes"), "{printed}");
     assert_eq!([&saved, &garbage, &dropped].map(|content| holders(content).len()), [1; 3]);

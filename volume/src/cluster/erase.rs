@@ -102,17 +102,18 @@ impl Eraser {
             let path = dir.path().display();
             match (dir.failure(), dir.space().trash().list()) {
                 (None, Ok(entries)) => survey.trash.extend(entries),
-                (Some(_), _) => survey.out_of_reach.push((None, format!("{path} has failed"))),
+                (Some(_), _) => survey.out_of_reach.push(format!("{path} has failed")),
                 (None, Err(error)) => {
-                    let text = format!("the trash of {path} cannot be listed: {error}");
-                    survey.out_of_reach.push((None, text));
+                    survey
+                        .out_of_reach
+                        .push(format!("the trash of {path} cannot be listed: {error}"));
                 }
             }
         }
         survey
     }
 
-    fn out_of_reach(&self) -> Vec<(Option<VolumeId>, String)> {
+    fn out_of_reach(&self) -> Vec<String> {
         let store = &self.store;
         refresh_set_aside(store);
         let aside = set_aside(store)
@@ -124,8 +125,6 @@ impl Eraser {
         let copies = copy_states(store).into_iter().filter(|it| it.received_bytes.is_some());
         let copies = copies.map(|it| (it.volume, "is being copied".to_owned()));
         let replicas = aside.chain(unserved).chain(foreign).chain(copies);
-        replicas
-            .map(|(id, state)| (Some(id), format!("a replica of volume {id} {state}")))
-            .collect()
+        replicas.map(|(id, state)| format!("a replica of volume {id} {state}")).collect()
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use dulse_cli_roles::admin::with_progress;
 use dulse_client::Client;
 use dulse_shared::{
-    id::VolumeId,
     plural::counted,
     process::{Exit, failed},
     protocol::erase::{EmptyTrash, TrashEntry},
@@ -23,22 +22,14 @@ const RETIREMENT_WAIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);
 const PURGE_LIMIT: Duration = Duration::from_secs(600);
 
-pub(crate) async fn erase(
-    client: &Client,
-    volume: Option<VolumeId>,
-    is_confirmed: bool,
-    is_json: bool,
-) -> Result<(), Exit> {
-    let first = Surveys::take(client, volume, None).await?;
-    if let Some(id) = volume.filter(|id| !first.knows(*id)) {
-        return Err(Exit::Failed(format!("volume {id} does not exist, so nothing was erased")));
-    }
+pub(crate) async fn erase(client: &Client, is_confirmed: bool, is_json: bool) -> Result<(), Exit> {
+    let first = Surveys::take(client, None).await?;
     if first.has_s3 {
         eprintln!("a deleted S3 object is erased only once its garbage collection has run");
     }
     confirm(&first, is_confirmed)?;
     let old = first.generations();
-    let cleared = vacuum_all(client, volume, &first, &old).await?;
+    let cleared = vacuum_all(client, &first, &old).await?;
     let mut purged = 0;
     for (server, survey) in &cleared.responses {
         let may_go = |entry: &&TrashEntry| {
@@ -55,7 +46,7 @@ pub(crate) async fn erase(
             purge.await.unwrap_or_else(|error| eprintln!("cannot empty the trash: {error}"));
         }
     }
-    let remains = Surveys::take(client, volume, Some(&first)).await?.remains(&old, &cleared);
+    let remains = Surveys::take(client, Some(&first)).await?.remains(&old, &cleared);
     if is_json {
         println!("{}", json!({"erased": remains.is_empty(), "purged": purged, "remains": remains}));
     } else if remains.is_empty() {
@@ -94,20 +85,15 @@ fn confirm(surveys: &Surveys, is_confirmed: bool) -> Result<(), Exit> {
 
 /// Vacuums until no volume has deletes from before the `first` survey, and the `old` shards are retired
 /// or in use. Returns the last survey.
-async fn vacuum_all(
-    client: &Client,
-    volume: Option<VolumeId>,
-    first: &Surveys,
-    old: &Generations,
-) -> Result<Surveys, Exit> {
+async fn vacuum_all(client: &Client, first: &Surveys, old: &Generations) -> Result<Surveys, Exit> {
     let mut vacuums = 1;
     if !first.to_vacuum().is_empty() {
-        vacuum_quietly(client, volume).await.map_err(failed)?;
+        vacuum_quietly(client, None).await.map_err(failed)?;
     }
     let mut deadline = Instant::now() + RETIREMENT_WAIT;
     let work = async {
         loop {
-            let surveys = Surveys::take(client, volume, Some(first)).await?;
+            let surveys = Surveys::take(client, Some(first)).await?;
             let due = surveys.to_vacuum();
             if !due.is_empty() && vacuums < MAX_VACUUMS {
                 vacuums += 1;

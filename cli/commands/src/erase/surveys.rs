@@ -25,19 +25,15 @@ pub(super) struct Surveys {
     silent: Vec<String>,
     /// The volumes that the masters know.
     volumes: BTreeSet<VolumeId>,
-    /// Whether any surveyed volume has S3 objects.
+    /// Whether any volume has S3 objects.
     pub(super) has_s3: bool,
     /// The volumes that may need their trash for a repair.
     awaiting_repair: BTreeSet<VolumeId>,
 }
 
 impl Surveys {
-    /// Surveys all servers, for one volume or all. Deletes after the `first` survey do not count.
-    pub(super) async fn take(
-        client: &Client,
-        only: Option<VolumeId>,
-        first: Option<&Self>,
-    ) -> Result<Self, Exit> {
+    /// Surveys all servers. Deletes after the `first` survey do not count.
+    pub(super) async fn take(client: &Client, first: Option<&Self>) -> Result<Self, Exit> {
         let volumes = inventory(client).await.map_err(failed)?.volumes;
         let cutoffs = first.map(Self::newest_stamps).unwrap_or_default();
         let ask = async |server: HealthyServer| {
@@ -56,7 +52,7 @@ impl Surveys {
                 .post(&server.cluster_url, SurveyRequest::ROUTE, &request, SURVEY_LIMIT)
                 .await
             {
-                Ok(survey) => Ok((server, restricted(survey, only))),
+                Ok(survey) => Ok((server, survey)),
                 Err(error) => Err(format!("{} has not responded: {error}", server.url)),
             }
         };
@@ -64,9 +60,7 @@ impl Surveys {
             responses: Vec::new(),
             silent: Vec::new(),
             volumes: volumes.iter().map(|spec| spec.id).collect(),
-            has_s3: volumes
-                .iter()
-                .any(|spec| spec.collection.is_s3() && only.is_none_or(|id| id == spec.id)),
+            has_s3: volumes.iter().any(|spec| spec.collection.is_s3()),
             awaiting_repair: BTreeSet::new(),
         };
         for response in
@@ -81,17 +75,6 @@ impl Surveys {
         healthy = &healthy - &surveys.volumes_with(|replica| replica.may_need_repair);
         surveys.awaiting_repair = &surveys.volumes - &healthy;
         Ok(surveys)
-    }
-
-    /// Whether the masters or any server know of the volume that was surveyed alone.
-    pub(super) fn knows(&self, id: VolumeId) -> bool {
-        let has_any = |survey: &Survey| {
-            !(survey.replicas.is_empty()
-                && survey.generations.is_empty()
-                && survey.trash.is_empty())
-                || survey.out_of_reach.iter().any(|(volume, _)| volume.is_some())
-        };
-        self.volumes.contains(&id) || self.responses.iter().any(|(_, survey)| has_any(survey))
     }
 
     fn replicas(&self) -> impl Iterator<Item = &SurveyedReplica> {
@@ -156,7 +139,7 @@ impl Surveys {
                     remains.push(format!("{url}: volume {volume} could not be vacuumed"));
                 }
             }
-            remains.extend(survey.out_of_reach.iter().map(|(_, what)| format!("{url}: {what}")));
+            remains.extend(survey.out_of_reach.iter().map(|what| format!("{url}: {what}")));
             // A new saved file has only later deletes, but any other new entry may be old.
             let is_old = |entry: &&TrashEntry| {
                 entry.kind != TrashKind::Saved || to_purge.contains(&(url, &entry.path))
@@ -176,14 +159,4 @@ impl Surveys {
         );
         remains
     }
-}
-
-fn restricted(mut survey: Survey, only: Option<VolumeId>) -> Survey {
-    if let Some(only) = only {
-        survey.replicas.retain(|replica| replica.volume == only);
-        survey.generations.retain(|(volume, _)| *volume == only);
-        survey.trash.retain(|entry| entry.volume == only);
-        survey.out_of_reach.retain(|(volume, _)| volume.is_none_or(|volume| volume == only));
-    }
-    survey
 }
