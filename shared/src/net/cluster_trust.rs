@@ -22,10 +22,7 @@ pub enum Distrust {
     )]
     PeerHasNoSecret,
     /// The peer has a secret, and this process has none.
-    #[error(
-        "does not accept plain HTTP: pass the cluster's --cluster-secret-file, or use a public \
-         port (9333 by default on a master)"
-    )]
+    #[error("does not accept plain HTTP: pass the cluster's --cluster-secret-file")]
     NoSecretHere,
 }
 
