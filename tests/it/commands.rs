@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use dulse_cli_roles::s3_catalog::S3Catalog;
+use dulse_client::Client;
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -444,10 +446,24 @@ fn scenario_a_long_command_outlasts_a_slow_connection() {
         }
         command.join().unwrap()
     });
-    assert!(
-        !String::from_utf8_lossy(&output.stderr).contains("connection timed out"),
-        "{output:?}"
-    );
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_commands_catalog_outlasts_a_pause_of_the_master() {
+    let server = Server::builder().start();
+    let catalog = S3Catalog::for_command(Client::new(&[server.master_address()]).unwrap());
+    let read = || http::runtime().block_on(catalog.rows(&[]));
+    read().unwrap();
+    server.signal(Signal::STOP);
+    std::thread::scope(|scope| {
+        let reader = scope.spawn(read);
+        // The pause outlasts the timeout of a read.
+        std::thread::sleep(Duration::from_secs(6));
+        server.signal(Signal::CONT);
+        reader.join().unwrap().unwrap();
+    });
 }
 
 #[test]

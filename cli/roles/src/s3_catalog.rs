@@ -1,13 +1,23 @@
 //! Remote access to the embedded S3 catalog, through the masters' cluster ports.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use dulse_catalog::{
     Catalog, CommitOutcome, Export,
     protocol::{self, MAX_REQUEST_BYTES, Salvage, may_be_applied},
     row_stream::read_export,
 };
-use dulse_client::{admin::masters_work::missed_leader, error::ClientError, files::client::Client};
+use dulse_client::{
+    admin::masters_work::missed_leader, error::ClientError, files::client::Client,
+    retry::repeat_read,
+};
 use dulse_shared::{
     id::{ClusterId, Collection, NeedleKey, VolumeId},
     net::peer::{CallError, PeerError},
@@ -42,6 +52,10 @@ pub struct S3Catalog {
     reads: Arc<CallClient>,
     scans: Arc<CallClient>,
     commits: Arc<CallClient>,
+    /// Whether reads are repeated after a transient error. A gateway leaves that to its clients.
+    is_for_command: bool,
+    /// Whether a read has succeeded. Until then, a wrong address fails at once.
+    has_read: Arc<AtomicBool>,
 }
 
 impl From<Client> for S3Catalog {
@@ -52,11 +66,31 @@ impl From<Client> for S3Catalog {
             scans: calls(protocol::SCAN),
             commits: calls(protocol::COMMIT),
             client,
+            is_for_command: false,
+            has_read: Arc::default(),
         }
     }
 }
 
 impl S3Catalog {
+    /// Creates the catalog of a command, which a pause of the masters must not end.
+    pub fn for_command(client: Client) -> Self {
+        Self { is_for_command: true, ..client.into() }
+    }
+
+    async fn repeated<A, F: Future<Output = Result<A, ClientError>>>(
+        &self,
+        read: impl Fn() -> F,
+    ) -> Result<A, ClientError> {
+        if !self.is_for_command {
+            read().await
+        } else if self.has_read.load(Ordering::Relaxed) {
+            repeat_read(read).await
+        } else {
+            read().await.inspect(|_| self.has_read.store(true, Ordering::Relaxed))
+        }
+    }
+
     /// Reads the rows with these keys from one snapshot, in the order of `keys`.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, ClientError> {
         self.read(&self.reads, &keys).await
@@ -80,7 +114,7 @@ impl S3Catalog {
             missed_leader(error)
                 || matches!(error, PeerError::Unreachable { source: CallError::Broken(_), .. })
         };
-        self.client.call_leader(call, is_retryable).await
+        self.repeated(|| self.client.call_leader(call, is_retryable)).await
     }
 
     /// Applies a commit if its conditions hold, and returns whether they did. The request is never
@@ -188,17 +222,15 @@ impl Catalog for S3Catalog {
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async {
-            let level = self.client.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
-            level.map_err(problem)
+            let read = || self.client.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT);
+            self.repeated(read).await.map_err(problem)
         })
     }
 
     fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
         Box::pin(async {
-            self.client
-                .post_to_the_leader(protocol::CLUSTER, &(), READ_LIMIT)
-                .await
-                .map_err(problem)
+            let read = || self.client.post_to_the_leader(protocol::CLUSTER, &(), READ_LIMIT);
+            self.repeated(read).await.map_err(problem)
         })
     }
 }

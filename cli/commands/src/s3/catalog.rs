@@ -143,7 +143,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
 fn connect(admin: &S3AdminArgs) -> Result<Migration, Exit> {
     let client = admin.cluster.connect()?;
     command_log::report_to(&client);
-    Ok(Migration::new(Arc::new(S3Catalog::from(client)), admin.url.database()?))
+    Ok(Migration::new(Arc::new(S3Catalog::for_command(client)), admin.url.database()?))
 }
 
 async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {

@@ -95,7 +95,7 @@ impl CatalogArgs {
     fn select(&self, admin: &AdminArgs) -> Result<SelectedCatalog, Exit> {
         let client = admin.connect()?;
         command_log::report_to(&client);
-        let masters = Arc::new(S3Catalog::from(client));
+        let masters = Arc::new(S3Catalog::for_command(client));
         Ok(SelectedCatalog::new(masters, self.database()?))
     }
 }

@@ -3,12 +3,13 @@
 use std::{
     collections::{BTreeMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use dulse_catalog::Row;
 use dulse_s3_store::{
-    data::{record::Record, storage::Storage},
-    error::Result,
+    data::{needles::Needle, record::Record, storage::Storage},
+    error::{Error, Result},
     metadata::{
         codec,
         gc::garbage::{self, Garbage},
@@ -18,12 +19,20 @@ use dulse_s3_store::{
         store::Store,
     },
 };
+use dulse_shared::{
+    backoff::Backoff,
+    id::Fid,
+    wire::{Code, Problem},
+};
 
 use super::references::filter_map;
 
 const PAGE_ROWS: usize = 200;
 /// The maximum number of faulty parts whose objects are looked up in one scan of the catalog.
 const PARTS_PER_SCAN: usize = 100_000;
+/// The repeats of a needle's lookup, so that a server's pause is not reported as a fault. The pauses are
+/// short, because every needle of a server that is down takes them.
+const BACKOFF: Backoff = Backoff::constant(3, Duration::from_millis(10));
 
 /// Calls `report` for each row with a fault, and returns the number of rows checked.
 pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)) -> Result<u64> {
@@ -172,7 +181,7 @@ async fn needle_faults(
     let mut faults = Vec::new();
     let mut offset = 0;
     for Piece { fid, size } in data {
-        match storage.needles.describe(*fid).await {
+        match describe(storage, *fid).await {
             Ok(Some(needle)) if belongs(&needle.record, offset) => {}
             Ok(Some(_)) => faults.push(format!("{fid} belongs to another object")),
             Ok(None) => faults.push(format!("{fid} is missing")),
@@ -181,4 +190,16 @@ async fn needle_faults(
         offset += size;
     }
     faults
+}
+
+async fn describe(storage: &Storage, fid: Fid) -> Result<Option<Needle>> {
+    let mut backoff = BACKOFF;
+    loop {
+        match storage.needles.describe(fid).await {
+            Err(Error::Cluster(Problem {
+                code: Code::VolumeUnavailable | Code::NotReady, ..
+            })) if backoff.pause().await => {}
+            described => return described,
+        }
+    }
 }
