@@ -50,6 +50,16 @@ impl Incoming {
         self.body.size_hint().exact()
     }
 
+    /// Calls `observe` with the number of bytes received so far, after each chunk.
+    pub fn observe(&mut self, mut observe: impl FnMut(u64) + Send + 'static) {
+        let mut received_bytes = 0;
+        let chunks = std::mem::take(&mut self.body).into_data_stream().inspect(move |chunk| {
+            received_bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
+            observe(received_bytes);
+        });
+        self.body = Body::from_stream(chunks);
+    }
+
     /// Drains the body for a limited time. A client that is still sending does not read the response, and
     /// would report a connection error instead. A client that awaits `100 Continue` needs no draining.
     pub async fn discard(&mut self) {

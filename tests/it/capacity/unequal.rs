@@ -79,3 +79,21 @@ fn a_volume_that_uploads_in_progress_will_fill_gets_no_more() {
         (0..10).all(|_| volume(&assign(&server).fid) != volume(&first.fid)).then_some(())
     });
 }
+
+#[test]
+fn an_upload_without_a_length_counts_as_it_arrives_and_keeps_out_assigned_fids() {
+    let server = Server::builder().flag("--volume-size-limit=2MB").flag("--min-free-space=4MB");
+    let server = server.start();
+    let fid = assign(&server).fid;
+    let mut slow = TcpStream::connect(server.volume_url().replace("http://", "")).unwrap();
+    let head = format!(
+        "PUT /{fid} HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n{:x}\r\n",
+        6 * MB
+    );
+    slow.write_all(&[head.into_bytes(), body(1, 5 * MB)].concat()).unwrap();
+    let mut others = (1..).map(|number| format!("{}/{fid}_{number}", server.volume_url()));
+    let refused = eventually("a refusal", LIMIT, || {
+        Some(send(Method::PUT, &others.next()?, &[], body(2, 10))).filter(|it| it.status != 201)
+    });
+    assert!(refused.text().contains("volume_full"), "{}", refused.text());
+}

@@ -34,11 +34,24 @@ pub(crate) fn will_be_full(volume: &Volume, arriving_bytes: u64) -> bool {
     limit > 0 && volume.published().end.saturating_add(arriving_bytes) >= limit
 }
 
-/// The size up to which a full volume takes assigned fids. A small volume may double, and may grow
-/// further while a full disk could still vacuum it, which it can up to half of its reserve.
+/// Whether the uploads in progress already take a volume that is not full yet past its tolerable size.
+pub(crate) fn is_overbooked(volume: &Volume, arriving_bytes: u64) -> bool {
+    let limit = volume.shared.volume_size_limit_bytes.load(Ordering::Relaxed);
+    arriving_bytes > 0
+        && limit > 0
+        && volume.published().end.saturating_add(arriving_bytes)
+            >= tolerable_bytes(limit, volume.dir.min_free_bytes())
+}
+
+/// The size up to which a full volume takes assigned fids.
 fn limit_with_margin(limit_bytes: u64, reserve_bytes: u64) -> u64 {
-    let tolerable_bytes = limit_bytes.saturating_mul(2).max(reserve_bytes / 2);
-    tolerable_bytes.min(limit_bytes.saturating_add(MAX_MARGIN_BYTES))
+    tolerable_bytes(limit_bytes, reserve_bytes).min(limit_bytes.saturating_add(MAX_MARGIN_BYTES))
+}
+
+/// A volume may double, and may grow further while a full disk could still vacuum it, which it can up
+/// to half of its reserve.
+fn tolerable_bytes(limit_bytes: u64, reserve_bytes: u64) -> u64 {
+    limit_bytes.saturating_mul(2).max(reserve_bytes / 2)
 }
 
 /// Reserves disk space for the log that `volume` receives in `epoch`, until that epoch ends.

@@ -35,13 +35,16 @@ use super::{
 };
 use crate::{
     engine::{
-        base::is_converting, log::WriteError, needle_data::NeedleData, space::is_within_margin,
+        base::is_converting,
+        log::WriteError,
+        needle_data::NeedleData,
+        space::{is_overbooked, is_within_margin},
         volume::Volume,
     },
     format::{DataLen, NeedleMeta, NewNeedle},
     io::writer::{self, Put, PutMode, PutOutcome},
     replication::SendAhead,
-    store::arriving,
+    store::arriving::{self, Arrival},
 };
 
 /// The maximum size of a needle that is written without a separate task to hold its upload budget.
@@ -71,9 +74,7 @@ async fn store(
     let (path, volume, options) = target(state, request, &path)?;
     check_access(state, &volume, path.fid, request).await?;
     let mode = options.put_mode(state, request, &volume, path.fid).await?;
-    let store = &state.settings.store;
-    let announced_bytes = body.announced_len().unwrap_or(0).min(store.shared().max_needle_bytes);
-    let _arrival = arriving::count(store, volume.id(), announced_bytes);
+    let _arrival = count_arrival(state, &volume, body);
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
@@ -131,6 +132,18 @@ async fn store(
         }
         PutOutcome::Unchanged => Ok(unchanged(&upload)),
     }
+}
+
+/// Counts the upload towards its volume. A body of unknown length does that itself, as it arrives.
+fn count_arrival(state: &PublicPort, volume: &Volume, body: &mut Incoming) -> Option<Arrival> {
+    let store = &state.settings.store;
+    let mut arrival = Arrival::new(store, volume.id());
+    let Some(bytes) = body.announced_len() else {
+        body.observe(move |bytes| arrival.grow_to(bytes));
+        return None;
+    };
+    arrival.grow_to(bytes.min(store.shared().max_needle_bytes));
+    Some(arrival)
 }
 
 fn put_problem(state: &PublicPort, request: &Parts, fid: Fid, error: &WriteError) -> Problem {
@@ -227,8 +240,13 @@ fn target<'a>(
         check_coding_allows_restore(state, &volume)?;
     }
     let is_restorable = || options.restore.is_some() && volume.condition() == Condition::Full;
+    let check_arrivals = || {
+        let is_overbooked =
+            options.restore.is_none() && is_overbooked(&volume, arriving::bytes_for(store, id));
+        if is_overbooked { Err(volume.refusal(Condition::Full)) } else { Ok(()) }
+    };
     // A volume that refuses uploads still returns 204 for an identical needle.
-    if let Err(refusal) = volume.check_takes_uploads()
+    if let Err(refusal) = volume.check_takes_uploads().and_then(|()| check_arrivals())
         && volume.locate(path.fid.key).is_none()
         && !is_promised()
         && !is_restorable()

@@ -1,5 +1,5 @@
-//! Counts the announced bytes of the uploads in progress towards their volumes, whose sizes show them
-//! only when they end.
+//! Counts the uploads in progress towards their volumes, whose sizes show them only when they end. An
+//! upload counts with its announced length, or else with the bytes that have arrived.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,28 @@ const MIN_COUNTED_BYTES: u64 = 32 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct ArrivingBytes(Mutex<BTreeMap<VolumeId, u64>>);
 
-/// Counts one upload until it is dropped.
-pub(crate) struct Arrival<'a> {
-    arriving: &'a ArrivingBytes,
+/// Counts one upload towards its volume until it is dropped.
+pub(crate) struct Arrival {
+    store: Store,
     volume: VolumeId,
     bytes: u64,
 }
 
-/// Counts an upload of `bytes` towards `volume`.
-pub(crate) fn count(store: &Store, volume: VolumeId, bytes: u64) -> Option<Arrival<'_>> {
-    if bytes < MIN_COUNTED_BYTES {
-        return None;
+impl Arrival {
+    pub(crate) fn new(store: &Store, volume: VolumeId) -> Self {
+        Self { store: store.clone(), volume, bytes: 0 }
     }
-    let arriving = &store.0.arriving;
-    *arriving.0.lock().entry(volume).or_default() += bytes;
-    Some(Arrival { arriving, volume, bytes })
+
+    /// Notes that the upload has at least `bytes` in all.
+    pub(crate) fn grow_to(&mut self, bytes: u64) {
+        if bytes >= self.bytes + MIN_COUNTED_BYTES {
+            *self.store.0.arriving.0.lock().entry(self.volume).or_default() += bytes - self.bytes;
+            self.bytes = bytes;
+        }
+    }
 }
 
-/// The announced bytes of the uploads in progress to `volume`.
+/// The bytes of the uploads in progress to `volume`.
 pub(crate) fn bytes_for(store: &Store, volume: VolumeId) -> u64 {
     store.0.arriving.0.lock().get(&volume).copied().unwrap_or(0)
 }
@@ -46,9 +50,12 @@ pub(crate) fn filling_volumes(store: &Store) -> Vec<VolumeId> {
     arriving.into_iter().filter(fills).map(|(id, _)| id).collect()
 }
 
-impl Drop for Arrival<'_> {
+impl Drop for Arrival {
     fn drop(&mut self) {
-        let mut by_volume = self.arriving.0.lock();
+        if self.bytes == 0 {
+            return;
+        }
+        let mut by_volume = self.store.0.arriving.0.lock();
         let bytes = by_volume.entry(self.volume).or_default();
         *bytes -= self.bytes;
         if *bytes == 0 {
