@@ -8,7 +8,7 @@ use reqwest::Method;
 use crate::{
     harness::Server,
     http::{Answer, send},
-    needles::{assign, text},
+    needles::{assign, body, text},
     nginx::Nginx,
     s3_protocol::store::Store,
 };
@@ -100,4 +100,9 @@ fn a_website_sends_gzip_under_an_etag_of_its_own() {
         store.unsigned("GET /bucket/i", &BROWSER, "").body == data,
         "the S3 port does not change"
     );
+
+    let random = body(2, 300_000);
+    store.caller.send(Method::PUT, "/bucket/i", &[("content-type", "text/html")], random.clone());
+    let plain = visit(&[]);
+    assert!(plain.header("content-encoding").is_none() && plain.body == random);
 }

@@ -48,13 +48,19 @@ pub async fn read(
     read_stored(storage, path, object, range).await
 }
 
-/// Reads a whole unencrypted object as its stored gzip, with that length. `None` unless it is one
-/// needle that dulse has compressed.
-pub async fn read_gzip(
+/// A whole object as its needle stores it.
+pub struct StoredBody {
+    /// The length of the body, if dulse has compressed it.
+    pub gzip_len: Option<u64>,
+    pub body: Body,
+}
+
+/// Reads a whole unencrypted object without decompressing it. `None` unless it is one needle.
+pub async fn read_as_stored(
     storage: &Storage,
     path: ObjectPath<'_>,
     object: &Object,
-) -> Result<Option<(u64, Body)>> {
+) -> Result<Option<StoredBody>> {
     let [piece] = object.data[..] else { return Ok(None) };
     if object.upload.is_some() || object.encryption.is_some() || !storage.needles.has_stored_reads()
     {
@@ -63,10 +69,11 @@ pub async fn read_gzip(
     let download = storage.downloads.begin(piece.fid, storage.store.clock.boot());
     let StoredNeedle { record, form, len, body } =
         storage.needles.read_as_stored(piece.fid).await?;
-    if !record.belongs_to(path, object, 0) {
+    let gzip_len = form.table.is_some().then_some(len);
+    if !record.belongs_to(path, object, 0) || (gzip_len.is_none() && len != object.size) {
         return Err(mismatch(path));
     }
-    Ok(form.table.map(|_| (len, keeping(download, body))))
+    Ok(Some(StoredBody { gzip_len, body: keeping(download, body) }))
 }
 
 /// Reads a range of an object's stored bytes, which are ciphertext if it is encrypted. The first

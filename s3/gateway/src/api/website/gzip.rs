@@ -5,7 +5,7 @@
 
 use axum::response::Response;
 use dulse_s3_store::{
-    data::read::read_gzip,
+    data::read::{StoredBody, read_as_stored},
     metadata::{object::objects::Found, rows::Object},
 };
 use dulse_shared::net::stored_gzip::{is_browsers_whole_read, is_textual, mark_as_gzip};
@@ -42,12 +42,14 @@ pub(super) async fn send(cx: &mut Context, found: Found) -> S3Result<Response> {
         prepared => prepared?,
     };
     if wants_gzip(cx, &prepared.object)
-        && let Some((len, body)) =
-            read_gzip(&cx.gateway.storage, cx.path(), &prepared.object).await?
+        && let Some(StoredBody { gzip_len, body }) =
+            read_as_stored(&cx.gateway.storage, cx.path(), &prepared.object).await?
     {
-        mark_as_gzip(&mut prepared.headers);
-        prepared.headers.insert(header::CONTENT_LENGTH, len.into());
-        insert(&mut prepared.headers, header::ETAG, gzip_etag)?;
+        if let Some(len) = gzip_len {
+            mark_as_gzip(&mut prepared.headers);
+            prepared.headers.insert(header::CONTENT_LENGTH, len.into());
+            insert(&mut prepared.headers, header::ETAG, gzip_etag)?;
+        }
         return Ok(prepared.with_body(body));
     }
     prepared.with_plaintext(cx).await
