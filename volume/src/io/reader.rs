@@ -51,9 +51,16 @@ pub(crate) trait ReadableVolume: Debug + Send + Sync + 'static {
 
     /// Reports a needle that is corrupt or unreadable.
     fn note_suspect(&self, key: NeedleKey);
+
+    /// Notes that a download is using the disk, so that background work pauses for it.
+    fn note_download(&self) {}
 }
 
 impl ReadableVolume for Volume {
+    fn note_download(&self) {
+        self.dir().clients.note_use();
+    }
+
     fn id(&self) -> VolumeId {
         Volume::id(self)
     }

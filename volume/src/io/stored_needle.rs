@@ -214,6 +214,7 @@ impl StoredChunks {
             self.left.start = self.left.end;
             return Ok(Some(chunk));
         }
+        self.needle.volume.note_download();
         let start = self.cover(self.left.clone()).start;
         let chunk = self.take_chunk(start).await;
         let chunk = chunk.map_err(|error| self.needle.context().io(error))?;
