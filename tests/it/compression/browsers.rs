@@ -44,6 +44,9 @@ fn only_a_browsers_whole_read_of_text_is_gzip() {
     assert_eq!(zipped.header("vary").as_deref(), Some("Accept-Encoding"));
     let library = send(Method::GET, &page, &BROWSER[1..], Vec::new());
     assert_ne!(library.header("etag"), zipped.header("etag"));
+    let plain_etag = library.header("etag").unwrap();
+    assert_eq!(browse(&page, &[("if-none-match", &plain_etag)]).status, 304);
+    assert!(browse(&page, &[("if-match", &plain_etag)]).body == zipped.body);
     for plain in [library, browse(&program, &[]), browse(&format!("{page}?dl=true"), &[])] {
         assert!(plain.body == data);
     }

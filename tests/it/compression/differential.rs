@@ -2,9 +2,10 @@
 //!
 //! `DULSE_COMPRESSION_SEED` chooses another seed for the default test.
 
-use std::{collections::BTreeMap, io::Read};
+use std::{collections::BTreeMap, io::Read, ops::Range};
 
 use flate2::{Compression, read::GzEncoder};
+use md5::{Digest, Md5};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 use serde_json::json;
@@ -17,6 +18,7 @@ use crate::{
     harness::Server,
     http::{Answer, send},
     needles::{assign, body, text},
+    nginx::Nginx,
     s3_client::{Caller, element},
 };
 
@@ -36,6 +38,8 @@ type Headers = Vec<(&'static str, String)>;
 struct Pair {
     servers: [Server; 2],
     callers: [Caller; 2],
+    /// A caching proxy of the server with compression. `None` without nginx.
+    cache: Option<Nginx>,
     random: StdRng,
     next_key: u64,
 }
@@ -49,7 +53,11 @@ impl Pair {
         }
         let callers = servers.each_ref().map(Caller::of);
         callers.iter().for_each(|caller| drop(caller.put("/bucket", Vec::new())));
-        Self { servers, callers, random: StdRng::seed_from_u64(seed), next_key: 1 << 40 }
+        // The buffers take a response with the longest pairs.
+        let caching =
+            "proxy_cache files; proxy_cache_valid 1h; proxy_buffer_size 16k; proxy_buffers 4 16k;";
+        let cache = Nginx::start(&servers[0].volume_url(), caching);
+        Self { servers, callers, cache, random: StdRng::seed_from_u64(seed), next_key: 1 << 40 }
     }
 
     /// Text, text that turns into random bytes, or one repeated byte.
@@ -155,6 +163,33 @@ impl Pair {
         }
     }
 
+    /// Lets browsers and other clients fill and read the cache in a random order, and resume there.
+    fn compare_through_cache(&mut self, path: &str, data: &[u8]) {
+        let Some(cache) = &self.cache else { return };
+        let url = format!("{}{path}", cache.url);
+        for _ in 0..4 {
+            let is_browser = self.random.random();
+            let client: &[_] = if is_browser { &BROWSER } else { &[] };
+            let ask = |more: &[(&str, &str)]| {
+                send(Method::GET, &url, &[client, more].concat(), Vec::new())
+            };
+            let shown = |it: &Answer| if is_browser { decoded(it) } else { it.body.clone() };
+            let first = ask(&[]);
+            assert!(shown(&first) == data, "{url}");
+            let etag = first.header("etag").unwrap();
+            assert_eq!(ask(&[("if-none-match", &etag)]).status, 304, "{url}");
+
+            // A client resumes within the bytes that it has received, in their encoding.
+            let received = self.random.random_range(0..first.body.len());
+            let rest = ask(&[("range", &format!("bytes={received}-")), ("if-range", &etag)]);
+            if rest.status == 206 {
+                assert!([&first.body[..received], &rest.body].concat() == first.body, "{url}");
+            } else {
+                assert!(shown(&rest) == data, "{url}");
+            }
+        }
+    }
+
     /// Uploads `data` twice under a new fid, and returns that.
     fn upload(&mut self, data: &[u8], query: &str, mut headers: Headers) -> String {
         self.next_key += 1;
@@ -174,6 +209,7 @@ impl Pair {
         self.compare_reads(&format!("/{fid}"), &data);
         if len > 0 {
             self.compare_browsers(&format!("/{fid}"), &data);
+            self.compare_through_cache(&format!("/{fid}"), &data);
         }
         let path = format!("/bucket/{len}");
         assert_eq!(self.compare(&Method::PUT, &path, &Vec::new(), &data).status, 200);
@@ -211,15 +247,28 @@ impl Pair {
         assert_eq!(self.compare(&Method::PUT, "/bucket/copy", &source, b"").status, 200);
         self.compare_reads("/bucket/copy", &whole);
 
-        let range = 5 * MIB - BLOCK - 1..5 * MIB + 50_000;
+        // A copy of a whole part keeps its stored bytes and its digests.
+        let first_len = parts[0].len();
+        for range in
+            [first_len - BLOCK - 2..first_len + 50_000, 0..first_len, first_len..whole.len()]
+        {
+            self.compare_part_copy(&whole, range);
+        }
+    }
+
+    fn compare_part_copy(&mut self, whole: &[u8], range: Range<usize>) {
         let header = format!("bytes={}-{}", range.start, range.end - 1);
+        let md5: String =
+            Md5::digest(&whole[range.clone()]).iter().map(|byte| format!("{byte:02x}")).collect();
         for caller in &self.callers {
             let begun = caller.send(Method::POST, "/bucket/piece?uploads", &[], Vec::new());
             let id = element(&begun.text(), "UploadId");
-            let headers = [(source[0].0, &*source[0].1), ("x-amz-copy-source-range", &header)];
+            let headers =
+                [("x-amz-copy-source", "/bucket/parts"), ("x-amz-copy-source-range", &header)];
             let part = format!("/bucket/piece?partNumber=1&uploadId={id}");
             let etag =
                 element(&caller.send(Method::PUT, &part, &headers, Vec::new()).text(), "ETag");
+            assert!(etag.contains(&md5), "{range:?}: {etag}");
             let list = format!(
                 "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>\
                  </CompleteMultipartUpload>"
