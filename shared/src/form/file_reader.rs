@@ -96,7 +96,7 @@ impl FileReader {
         })
     }
 
-    pub fn push(&mut self, piece: &[u8]) {
+    pub fn push(&mut self, piece: Bytes) {
         self.parser.push(piece);
     }
 

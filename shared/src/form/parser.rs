@@ -3,7 +3,7 @@
 //! The data of a part comes out unchanged, and a form that can be read in two ways is an error.
 //! Hand-written clients end lines in a bare LF: the first boundary line decides for the whole form.
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem::{self, Finder};
 
@@ -59,7 +59,7 @@ enum State {
 pub struct FormParser {
     /// The searcher for the delimiter `\n--BOUNDARY`.
     delimiter: Finder<'static>,
-    buffer: BytesMut,
+    buffer: Bytes,
     state: State,
     /// Whether the form's lines end in CRLF rather than LF. `None` before the end of the first
     /// boundary line.
@@ -73,7 +73,7 @@ impl FormParser {
     pub fn new(boundary: &[u8]) -> Self {
         Self {
             delimiter: Finder::new(&[b"\n--", boundary].concat()).into_owned(),
-            buffer: BytesMut::new(),
+            buffer: Bytes::new(),
             state: State::Preamble,
             is_crlf: None,
             header_lines: Vec::new(),
@@ -81,8 +81,15 @@ impl FormParser {
         }
     }
 
-    pub fn push(&mut self, piece: &[u8]) {
-        self.buffer.extend_from_slice(piece);
+    /// Adds input. It is copied only if earlier input is left, so a form of one piece never is.
+    pub fn push(&mut self, piece: Bytes) {
+        if self.buffer.is_empty() {
+            self.buffer = piece;
+            return;
+        }
+        let mut joined = BytesMut::from(std::mem::take(&mut self.buffer));
+        joined.extend_from_slice(&piece);
+        self.buffer = joined.freeze();
     }
 
     /// Returns the next event, or `None` until more input is pushed.
@@ -132,14 +139,14 @@ impl FormParser {
         }
     }
 
-    fn take_framing(&mut self, len: usize) -> Result<BytesMut, FormError> {
+    fn take_framing(&mut self, len: usize) -> Result<Bytes, FormError> {
         self.check_framing(len)?;
         self.framing_bytes += len;
         Ok(self.buffer.split_to(len))
     }
 
     /// The next line of framing without its line end, once it is complete.
-    fn take_line(&mut self) -> Result<Option<BytesMut>, FormError> {
+    fn take_line(&mut self) -> Result<Option<Bytes>, FormError> {
         let Some(end) = memchr::memchr(b'\n', &self.buffer) else { return Ok(None) };
         let mut line = self.take_framing(end + 1)?;
         let has_cr = line.ends_with(b"\r\n");
@@ -228,7 +235,7 @@ impl FormParser {
                 Some(_) => at + 1,
             },
         };
-        Ok((len > 0).then(|| Event::Data(self.buffer.copy_to_bytes(len))))
+        Ok((len > 0).then(|| Event::Data(self.buffer.split_to(len))))
     }
 
     fn end_part(&mut self, delimiter_len: usize) -> Result<Option<Event>, FormError> {

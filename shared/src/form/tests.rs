@@ -30,7 +30,7 @@ fn parse(body: &[u8], piece_bytes: usize) -> Result<Parts, FormError> {
     let mut parser = FormParser::new(b"XX");
     let mut parts = Parts::new();
     for piece in body.chunks(piece_bytes) {
-        parser.push(piece);
+        parser.push(piece.to_vec().into());
         while let Some(event) = parser.next_event()? {
             match event {
                 Event::Part(headers) => {

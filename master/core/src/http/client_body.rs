@@ -71,9 +71,13 @@ impl ClientBody {
         }
     }
 
-    /// Reads a body of `length` bytes into memory.
+    /// Reads a body of `length` bytes into memory. One that arrives in one chunk is not copied.
     pub(super) async fn read_whole(&mut self, length: usize) -> Result<Bytes, Problem> {
+        let first = self.receive().await?.unwrap_or_default();
+        let Some(second) = self.receive().await? else { return Ok(first) };
         let mut whole = Vec::with_capacity(length);
+        whole.extend_from_slice(&first);
+        whole.extend_from_slice(&second);
         while let Some(chunk) = self.receive().await? {
             whole.extend_from_slice(&chunk);
         }

@@ -95,7 +95,7 @@ impl Form<'_, '_> {
             if self.received_bytes > max_body_bytes(self.limit.bytes()) {
                 return Err(self.limit.exceeded());
             }
-            self.reader.push(&piece);
+            self.reader.push(piece);
         }
     }
 }

@@ -115,7 +115,7 @@ impl FileBody<'_> {
             if self.received_bytes > max_body_bytes(self.max_file_bytes) {
                 return Err(exceeds(self.max_file_bytes));
             }
-            form.push(&piece);
+            form.push(piece);
         }
     }
 }

@@ -79,7 +79,7 @@ impl Form {
 
     fn read_fields(&mut self) -> S3Result<()> {
         let mut parser = FormParser::new(&self.boundary);
-        parser.push(&self.start[..self.start.len().min(MAX_FIELDS_BYTES)]);
+        parser.push(self.start.slice(..self.start.len().min(MAX_FIELDS_BYTES)));
         let mut name = String::new();
         let mut value = Vec::new();
         while let Some(event) = parser.next_event().map_err(malformed)? {
@@ -227,7 +227,7 @@ impl Form {
         max_bytes: u64,
     ) -> impl Stream<Item = S3Result<Bytes>> + Send + use<> {
         let mut parser = FormParser::new(&self.boundary);
-        parser.push(&self.start);
+        parser.push(self.start.clone());
         let body = body.clone();
         let reader = FileReader { parser, position: Position::Before, len: 0, body, max_bytes };
         stream::try_unfold(reader, |mut reader| async move {
@@ -299,7 +299,7 @@ impl FileReader {
             if self.body.received_bytes() > self.max_bytes + 2 * MAX_FIELDS_BYTES as u64 {
                 return Err(too_large(self.max_bytes));
             }
-            self.parser.push(&piece);
+            self.parser.push(piece);
         }
     }
 }
