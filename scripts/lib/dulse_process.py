@@ -114,4 +114,4 @@ class Dulse(Endpoint):
         return bool(re.search("^ready$", self.output(), re.MULTILINE))
 
     def is_ready(self) -> object:
-        return self.has_announced() and (self.role == "volume" or responds(f"{self.url}/readyz", self.tls))
+        return self.has_announced() and (self.role in ("master", "volume") or responds(f"{self.url}/readyz", self.tls))
