@@ -6,7 +6,7 @@
     --systems LIST        of dulse,seaweedfs,minio,garage,garage-sync; the last is Garage with its syncs on, for s3
     --workloads LIST      of those below
     --servers LIST        of 1,3; for submit and s3
-    --sizes LIST          of 1KiB,128KiB,1MiB,16MiB, also written 1k or 16m; for submit, s3 and cold
+    --sizes LIST          of 1KiB,4KiB,128KiB,1MiB,16MiB, also written 1k or 16m; for submit, s3 and cold
     --operations LIST     of put,get
     --seconds N           length of a round (default 1)
     --rounds N            rounds per figure (default 3)
@@ -112,7 +112,7 @@ def parse_options() -> argparse.Namespace:
         "--systems": {name: name for name in (*VARIABLES, *VARIANTS)},
         "--workloads": {name: name for name in (*WORKLOADS, IDLE)},
         "--servers": {"1": 1, "3": 3},
-        "--sizes": {"1k": KIB, "128k": 128 * KIB, "1m": MIB, "16m": 16 * MIB},
+        "--sizes": {"1k": KIB, "4k": 4 * KIB, "128k": 128 * KIB, "1m": MIB, "16m": 16 * MIB},
         "--operations": {"put": "PUT", "get": "GET"},
     }
     for flag, choices in filters.items():
