@@ -139,8 +139,13 @@ def list_files(scratch: Path, volumes: int, files: int) -> float:
         listing.log_path.unlink()
         duration = max(1, int(seconds))
         alone = fetch_p99_ms(server, scratch, fids, duration)
-        with Process(scratch / "busy.log", listing.command, environment()):
+        # The listing may end before the fetches do.
+        busy = Process(scratch / "busy.log", listing.command, environment())
+        busy.launch()
+        try:
             beside = fetch_p99_ms(server, scratch, fids, duration)
+        finally:
+            busy.kill9()
     say(f"ls of {volumes * files} files: {seconds:.1f} s, {peak_bytes / MB:.0f} MB")
     say(f"  p99 of fetches: {alone:.2f} ms alone, {beside:.2f} ms beside it")
     return seconds
