@@ -27,7 +27,8 @@ const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(15);
 const ACTIVATION_POLL: Duration = Duration::from_millis(50);
 /// The time after a master's start by which every running volume server has reported to it.
 const REPORT_WAIT: Duration = Duration::from_millis(700);
-/// The same time for S3 gateways, which report every three seconds while another master is silent.
+/// The time after a master's start by which every running S3 gateway has reported to it. A gateway
+/// reports every three seconds while another master is silent.
 const GATEWAY_REPORT_WAIT: Duration = Duration::from_millis(3_500);
 /// The pause between attempts at the automatic raise.
 const RAISE_PAUSE: Duration = Duration::from_millis(200);
