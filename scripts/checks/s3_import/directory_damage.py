@@ -110,7 +110,7 @@ def restarts(scene: Scene) -> None:
     drive = minio.drives[0]
     victim = Victim(drive / "large" / KEY, draw)
     victim.flip(victim.some_part(), -1, 0)
-    env, stored = os.environ | {"DULSE_IMPORT_MINIO": "true", "HOME": str(scene.scratch)}, []
+    env, stored = minio.env | {"DULSE_IMPORT_MINIO": "true"}, []
     for _ in range(3):
         start = attempt(os.environ["DULSE"], "minio", "server", drive, env=env)
         scene.expect.contains("the key is named", start.stderr, KEY)
