@@ -49,6 +49,11 @@ def is_allowed(scenario: Scenario, request: Request, differences: Collection[Dif
     return _Evaluation(scenario, request, differences).is_allowed()
 
 
+def is_allowed_by_dulse(scenario: Scenario, request: Request) -> bool:
+    """As on AWS, except that a forwarding header from an unlisted local peer makes the client's address unknown."""
+    return _Evaluation(scenario, request, (), is_address_unknown="X-Forwarded-For" in request.headers).is_allowed()
+
+
 def explain(scenario: Scenario, request: Request) -> tuple[Difference, ...]:
     """The fewest differences that give the same decision as all of them."""
     decision = is_allowed(scenario, request, tuple(Difference))
@@ -61,6 +66,7 @@ class _Evaluation:
     scenario: Scenario
     request: Request
     differences: Collection[Difference]
+    is_address_unknown: bool = False
 
     @property
     def is_signed(self) -> bool:
@@ -93,7 +99,7 @@ class _Evaluation:
             for statement in policy
             if _element_matches(statement, "Action", lambda pattern: self.action_matches(pattern, action))
             and _element_matches(statement, "Resource", lambda pattern: self.resource_matches(pattern, key))
-            and all(self.holds(*condition) for condition in conditions(statement))
+            and all(self.holds(statement["Effect"], *condition) for condition in conditions(statement))
         }
 
     def action_matches(self, pattern: str, action: str) -> bool:
@@ -113,7 +119,9 @@ class _Evaluation:
             return [value.replace(USERNAME_VARIABLE, USER) for value in values]
         return [value for value in values if USERNAME_VARIABLE not in value]
 
-    def holds(self, name: str, condition_key: str, wanted: list[str]) -> bool:
+    def holds(self, effect: str, name: str, condition_key: str, wanted: list[str]) -> bool:
+        if condition_key == "aws:SourceIp" and self.is_address_unknown:
+            return effect == "Deny"
         # The request's own tags have lowercase names.
         family, slash, tag = condition_key.partition("/")
         if Difference.TAG_NAME_CASE not in self.differences:

@@ -8,7 +8,8 @@
 
 Both servers get the same requests. A reference evaluator decides each one twice: as AWS's documentation says, and with
 the known differences of MinIO, which differences.py lists with their sources. The check fails unless dulse matches
-the first decision and MinIO the second, or if allowed or denied requests are rare.
+the first decision and MinIO the second, or if allowed or denied requests are rare. For dulse, X-Forwarded-For from
+loopback makes the address unknown: an Allow that tests it never applies, and a Deny always does.
 
 Bucket policies are tested with anonymous requests, because MinIO ignores them for its users. Only user policies have
 NotAction, which MinIO fails to store in the others. MinIO refuses the IfExists operators, so it gets equivalent

@@ -5,7 +5,7 @@ from collections import Counter
 from connection import ALLOWED, DENIED
 from differences import Difference
 from policy_driver import expect_both_decisions
-from reference import explain, is_allowed
+from reference import explain, is_allowed, is_allowed_by_dulse
 from scenario import Caller, Request, Scenario
 
 from expectations import Expectations
@@ -29,7 +29,7 @@ class Tally:
         for counts in self.by_caller[scenario.caller], self.by_operation.setdefault(request.operation.name, Counter()):
             counts[dulse] += 1
             counts[DIFFERENT] += dulse != minio
-        documented = ALLOWED if is_allowed(scenario, request) else DENIED
+        documented = ALLOWED if is_allowed_by_dulse(scenario, request) else DENIED
         predicted = ALLOWED if is_allowed(scenario, request, tuple(Difference)) else DENIED
         if (dulse, minio) != (documented, predicted):
             self.violations += 1
@@ -38,7 +38,8 @@ class Tally:
             self.agreed += 1
         else:
             self.explained += 1
-            self.differences.update(explain(scenario, request))
+            # Without a difference between MinIO and AWS, the cause is the address that dulse does not know.
+            self.differences.update(explain(scenario, request) or [Difference.FORWARDED_ADDRESS])
         return None
 
     def expect_varied(self, expect: Expectations) -> None:
