@@ -38,8 +38,8 @@ spec:
               {{- end }}
               command:
                 - dulse
-                - cluster
                 - backup
+                - create
                 - /backup/dulse
                 - --name=nightly
                 - {{ print "--max-age=" (.Values.backup.maxAge | default "2d") | quote }}
