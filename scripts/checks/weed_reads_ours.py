@@ -18,6 +18,7 @@ import gzip
 import hashlib
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -184,6 +185,9 @@ def answer(server, fid, accept):
     if status != 200:
         return {"status": status}
     shown = {name: headers[name] for name in COMPARED if headers[name] is not None}
+    if "Content-Disposition" in shown:
+        # Only dulse adds an ASCII name to an encoded one.
+        shown["Content-Disposition"] = re.sub(r"filename=.*; (?=filename\*=)", "", shown["Content-Disposition"])
     for wanted in RANGES if len(body) >= MIB - 1 else ():
         code, ranged, part = request(server.volume, "GET", f"/{fid}", headers={"Accept-Encoding": accept, "Range": wanted})
         shown[wanted] = (code, ranged["Content-Range"], hashlib.sha256(part).hexdigest())
