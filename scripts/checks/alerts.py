@@ -129,7 +129,8 @@ def play(cluster, prometheus):
          ["DulseEventsLate", "DulseEventsDropped", "DulseReplicationBehind"]),
         ("a byte of the only copy of a file changes", byte_changed, ["DulseDataDamaged", "DulseRequestsFail"]),
     ):
-        cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"))
+        # A server that these causes have stopped three times counts as flapping for a minute.
+        cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"), 2 * LIMIT_S)
         with broken(cluster):
             fired = times(cluster, f"{cause}: {alerts} fire", alerts, lambda: prometheus.alerts("firing"))
         gone = times(cluster, f"{cause}, then mended: {alerts} are gone", alerts,
