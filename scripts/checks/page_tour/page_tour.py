@@ -102,7 +102,7 @@ def main() -> None:
     for directory in filter(None, (options.pictures, options.dir)):
         directory.mkdir(parents=True, exist_ok=True)
     pictures = options.pictures and options.pictures.resolve()
-    # The pages show the data directory as it was given.
+    # The pages' footer shows the master's directory as it was given.
     with (
         tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")) as scratch,
         contextlib.chdir(options.dir or scratch),

@@ -9,7 +9,8 @@ from s3_server import ACCESS_KEY, SECRET_KEY
 from servers import get_json, say
 
 LOOKS = {"light": (1280, 900, False), "dark": (1280, 900, True), "phone": (375, 740, False)}
-MAX_PHONE_SCREENS = 3.5
+# The limit leaves room for what servers in a temporary directory add: long paths, and notes on their shared disk.
+MAX_PHONE_SCREENS = 4
 GRAPHS = "document.querySelectorAll('#graphs figure:not([hidden])')"
 # Keeps on each canvas the labels that it shows.
 RECORD_LABELS = """
