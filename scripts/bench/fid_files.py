@@ -1,11 +1,13 @@
-"""Measures large uploads to /submit, `dulse ls`, and what saving deleted files adds to a vacuum.
+"""Measures large uploads to /submit, the commands on files by fid, and what saving deleted files adds to a vacuum.
 
-    scripts/check fid-files [--only kill|submit|ls|vacuum]... [--scale 0.01]
+    scripts/check fid-files [--only kill|submit|ls|vacuum|commands]... [--scale 0.01]
 
-kill    3 GB by curl with --memory-limit 256MB, while a volume server is killed. Exit 1 unless it reads back.
-submit  1 GB by curl, against `dulse put`.
-ls      One and ten million files: time and memory, and the p99 of fetches with and without the listing.
-vacuum  A volume of which 30 % is deleted, with and without --keep-deleted.
+kill      3 GB by curl with --memory-limit 256MB, while a volume server is killed. Exit 1 unless it reads back.
+submit    1 GB by curl, against `dulse put`.
+ls        One and ten million files: time and memory. Then the p99 of fetches during a whole listing whose output is
+          discarded, and for as long without one.
+vacuum    A volume of which 30 % is deleted, with and without --keep-deleted.
+commands  The time of each command that lists, deletes, undeletes or erases, for small files and for photos.
 """
 
 import argparse
@@ -14,12 +16,14 @@ import filecmp
 import json
 import os
 import random
+import signal
 import statistics
 import struct
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from dulse_process import Dulse
@@ -32,6 +36,7 @@ from wrk_load import Load
 MB = 10**6
 ROUNDS = 5
 COOKIE = 0x12345678
+LISTING_LIMIT_S = 3600
 
 
 def random_file(path: Path, size: int) -> Path:
@@ -121,33 +126,39 @@ def write_volume(directory: Path, volume: int, files: int, size: int) -> list[st
     return [f"{volume},{key:x}{COOKIE:08x}" for key in keys]
 
 
-def fetch_p99_ms(server: Dulse, scratch: Path, fids: list[str], seconds: int) -> float:
-    load = Load(server, scratch, "gets", fids, seconds, script="get.lua", connections=8, pace_ms=2)
-    return float(load.counts()["p99_ms"])
+def fetch_p99_ms(server: Dulse, scratch: Path, fids: list[str], meanwhile: Callable[[], object]) -> tuple[float, float]:
+    """Also returns the seconds that `meanwhile` took."""
+    load = Load(server, scratch, "gets", fids, LISTING_LIMIT_S, script="get.lua", connections=8, pace_ms=2)
+    try:
+        # Until wrk has read its fids, the signal would end it without a report.
+        time.sleep(0.5)
+        seconds = timed(meanwhile)
+    finally:
+        load.process.send_signal(signal.SIGINT)
+    return float(load.counts()["p99_ms"]), seconds
+
+
+def require_lines(path: Path, count: int) -> None:
+    with path.open("rb") as lines:
+        if (listed := sum(1 for _ in lines)) != count:
+            raise ScriptError(f"{listed} files were listed, of {count}")
+    path.unlink()
 
 
 def list_files(scratch: Path, volumes: int, files: int) -> float:
-    directory = scratch / f"{volumes}-volumes"
+    directory, total = scratch / f"{volumes}-volumes", volumes * files
     fids = [fid for volume in range(1, volumes + 1) for fid in write_volume(directory, volume, files, 100)[::100]]
+    os.sync()
     with Dulse(directory) as server:
         server.admin("cluster", "wait", "--healthy")
         listing = Process(scratch / "ls.log", [server.binary, "ls", f"--master={server.master}"], environment())
-        seconds, peak_bytes = listing.run_measured(3600)
-        with listing.log_path.open("rb") as lines:
-            if (listed := sum(1 for _ in lines)) != volumes * files:
-                raise ScriptError(f"{listed} files were listed, of {volumes * files}")
-        listing.log_path.unlink()
-        duration = max(1, int(seconds))
-        alone = fetch_p99_ms(server, scratch, fids, duration)
-        # The listing may end before the fetches do.
-        busy = Process(scratch / "busy.log", listing.command, environment())
-        busy.launch()
-        try:
-            beside = fetch_p99_ms(server, scratch, fids, duration)
-        finally:
-            busy.kill9()
-    say(f"ls of {volumes * files} files: {seconds:.1f} s, {peak_bytes / MB:.0f} MB")
-    say(f"  p99 of fetches: {alone:.2f} ms alone, {beside:.2f} ms beside it")
+        seconds, peak_bytes = listing.run_measured(LISTING_LIMIT_S)
+        require_lines(listing.log_path, total)
+        run_listing = partial(subprocess.run, listing.command, env=listing.env, stdout=subprocess.DEVNULL, check=True)
+        beside, paced_seconds = fetch_p99_ms(server, scratch, fids, run_listing)
+        alone, _ = fetch_p99_ms(server, scratch, fids, lambda: time.sleep(paced_seconds))
+    say(f"ls of {total} files: {seconds:.1f} s, {peak_bytes / MB:.0f} MB")
+    say(f"  p99 of fetches: {alone:.2f} ms alone, {beside:.2f} ms beside it, which then takes {paced_seconds:.1f} s")
     return seconds
 
 
@@ -156,28 +167,60 @@ def ls(scratch: Path, scale: float) -> None:
     say(f"ten times the files take {many / few:.1f} times as long")
 
 
+def delete(server: Dulse, fids: list[str]) -> None:
+    for start in range(0, len(fids), 10_000):
+        server.admin("delete", *fids[start : start + 10_000])
+
+
 def vacuum_seconds(scratch: Path, keep: str, files: int, size: int) -> float:
     with tempfile.TemporaryDirectory(dir=scratch) as name:
         fids = write_volume(Path(name) / "data", 1, files, size)
         with Dulse(Path(name) / "data", f"--keep-deleted={keep}") as server:
             server.admin("cluster", "wait", "--healthy")
-            doomed = random.Random(1).sample(fids, files * 3 // 10)
-            for start in range(0, len(doomed), 10_000):
-                server.admin("delete", *doomed[start : start + 10_000])
+            delete(server, random.Random(1).sample(fids, files * 3 // 10))
             os.sync()
             return timed(lambda: server.admin("volume", "vacuum", "--garbage-threshold=0"))
 
 
 def vacuum(scratch: Path, scale: float) -> None:
     for files, size in ((int(5_000 * scale), 128 << 10), (int(50_000 * scale), 4 << 10)):
-        rounds = [[vacuum_seconds(scratch, keep, files, size) for keep in ("0", "3d")] for _ in range(3)]
+        rounds = [[vacuum_seconds(scratch, keep, files, size) for keep in ("0", "3d")] for _ in range(ROUNDS)]
         plain, saving = map(statistics.median, zip(*rounds, strict=True))
         times = f"{plain:.2f} s, saving {saving:.2f} s, ratio {saving / plain:.2f}"
         say(f"vacuum of {files} files of {size} bytes: {times}")
 
 
+def time_commands(directory: Path, files: int, size: int) -> None:
+    fids = write_volume(directory, 1, files, size)
+    wanted = directory.with_suffix(".txt")
+    wanted.write_text("\n".join(fids), encoding="ascii")
+    with Dulse(directory) as server:
+        server.admin("cluster", "wait", "--healthy")
+        steps: dict[str, Callable[[], object]] = {
+            "ls": lambda: server.admin("ls"),
+            "ls --compare": lambda: server.admin("ls", "--compare", wanted),
+            "delete": lambda: delete(server, fids),
+            "volume vacuum": lambda: server.admin("volume", "vacuum"),
+            "ls --deleted": lambda: server.admin("ls", "--deleted"),
+            "undelete of one": lambda: server.admin("undelete", fids[-1]),
+            "undelete --since": lambda: server.admin("undelete", "--since=1h"),
+            "volume vacuum --erase": lambda: server.admin("volume", "vacuum", "--erase"),
+        }
+        say(f"{files} files of {size} bytes:")
+        for name, step in steps.items():
+            os.sync()
+            say(f"  {name}: {timed(step):.2f} s")
+        if (listed := server.admin("ls").count("photo.jpg")) != files:
+            raise ScriptError(f"{listed} files are back, of {files}")
+
+
+def commands(scratch: Path, scale: float) -> None:
+    for files, size in ((int(100_000 * scale), 4 << 10), (int(5_000 * scale), 128 << 10)):
+        time_commands(scratch / str(size), files, size)
+
+
 def main() -> None:
-    parts = {part.__name__: part for part in (kill, submit, ls, vacuum)}
+    parts = {part.__name__: part for part in (kill, submit, ls, vacuum, commands)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", action="append", choices=parts)
     parser.add_argument("--scale", type=positive(float), default=1, help="a factor for the amounts of data")

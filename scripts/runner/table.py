@@ -191,7 +191,9 @@ GROUPS = {
             ),
             f"{WRK} {POSTGRES} {FUSE_DISKS}",
         ),
-        "fid-files": Check("bench/fid_files.py", Small("--only ls --only vacuum --scale 0.01"), "wrk curl"),
+        "fid-files": Check(
+            "bench/fid_files.py", Small("--only ls --only vacuum --only commands --scale 0.01"), "wrk curl"
+        ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
         "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
         "large-cluster": Check("bench/large_cluster.py", SPEED, WRK),
