@@ -45,6 +45,7 @@ pub(crate) use bad_sectors::{
     BadSectors, SectorDisk, bad_sector_across, end_of_bad_sector, write_unless_bad_edges,
 };
 pub(crate) use capacity::FileSystems;
+pub(crate) use client_use::ClientUse;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
 pub(crate) use direct_writer::DirectWriter;
 pub(crate) use dirty::DirtyFlag;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 /// The lines are sent once they have this size, or after this many steps. So a server that finds nothing
 /// still shows its client that it is at work.
-const PIECE_BYTES: usize = 64 << 10;
+const PIECE_BYTES: usize = 16 << 10;
 const PIECE_STEPS: u32 = 16;
 
 pub(super) struct JsonLines {

@@ -1,4 +1,4 @@
-//! Streams the listing of a volume on the cluster port, at the rate of a scrub.
+//! Streams the listing of a volume on the cluster port, paced like a scrub on command.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -11,7 +11,6 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, NeedleKey, VolumeId},
-    pacer::Pacer,
     protocol::{
         listing::{ListedNeedle, ListingLine, ROUTE},
         undelete::Version,
@@ -33,6 +32,7 @@ use crate::{
         volume::Volume,
     },
     format::{BlockChecksums, GzipTable},
+    maintenance::Maintenance,
     replica::Reads,
 };
 
@@ -55,13 +55,14 @@ async fn list(
         let message = format!("this replica of volume {id} is not confirmed to be up to date");
         return Err(Problem::new(Code::VolumeUnavailable, message));
     }
-    let pacer = Pacer::new(port.settings.maintenance.scrub_rate());
-    Ok(JsonLines::body(port.settings.tasks.clone(), |lines| Lister { volume, pacer, lines }.run()))
+    let maintenance = port.settings.maintenance.clone();
+    let write = |lines| Lister { volume, maintenance, lines }.run();
+    Ok(JsonLines::body(port.settings.tasks.clone(), write))
 }
 
 struct Lister {
     volume: Arc<Volume>,
-    pacer: Pacer,
+    maintenance: Maintenance,
     lines: JsonLines,
 }
 
@@ -86,7 +87,7 @@ impl NeedleVisitor for Lister {
     const MAX_MANIFEST_BYTES: u64 = MAX_STORED_BYTES as u64;
 
     fn pace(&mut self, bytes: u64) -> io::Result<()> {
-        std::thread::sleep(self.pacer.wait(bytes, self.volume.clock().boot()));
+        std::thread::sleep(self.maintenance.listing_pause(&self.volume, bytes));
         self.lines.step()
     }
 

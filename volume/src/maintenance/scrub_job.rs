@@ -11,7 +11,7 @@ use dulse_shared::{
 
 use super::{
     scrub_file::{ScrubFile, ScrubRecord},
-    scrub_schedule::{Candidate, due, rate},
+    scrub_schedule::{Candidate, due, pause_on_command, rate},
     wear::WearCounter,
     worker::{Job, Worker},
 };
@@ -86,8 +86,8 @@ impl Worker {
         let pause = |bytes| {
             let now = self.clock.boot();
             let is_asked_for = self.state.lock().running.last().is_some_and(|job| job.is_asked_for);
-            if is_asked_for && self.routine.scrub_bytes_per_sec.is_none() {
-                self.dir.clients.pause_if_busy(now, || pacer.wait(bytes, now))
+            if is_asked_for {
+                pause_on_command(&self.routine, &self.dir.clients, &pacer, bytes, now)
             } else {
                 pacer.wait(bytes, now)
             }

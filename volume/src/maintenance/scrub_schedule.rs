@@ -4,11 +4,11 @@
 //! configured rate, so each volume is due that much earlier. The last one is then on time, whatever
 //! the order.
 
-use std::num::NonZeroU64;
+use std::{num::NonZeroU64, time::Duration};
 
-use dulse_shared::id::VolumeId;
+use dulse_shared::{clock::BootTime, id::VolumeId, pacer::Pacer};
 
-use crate::config::Routine;
+use crate::{config::Routine, disk::ClientUse};
 
 /// The lowest scrub rate in bytes per second, unless the operator has set one.
 pub(super) const BASE_RATE: NonZeroU64 = NonZeroU64::new(20 << 20).expect("a rate is not zero");
@@ -32,6 +32,19 @@ pub(super) fn rate(routine: &Routine, all_bytes: u64) -> NonZeroU64 {
     routine.scrub_bytes_per_sec.or(needed.max(Some(BASE_RATE))).unwrap_or(BASE_RATE)
 }
 
+/// The pause after a scrub on command, or a listing, has read `bytes`. Unless the operator has set a
+/// rate, they pause only while clients use the disk.
+pub(super) fn pause_on_command(
+    routine: &Routine,
+    clients: &ClientUse,
+    pacer: &Pacer,
+    bytes: u64,
+    now: BootTime,
+) -> Duration {
+    let pause = || pacer.wait(bytes, now);
+    if routine.scrub_bytes_per_sec.is_some() { pause() } else { clients.pause_if_busy(now, pause) }
+}
+
 /// The volume whose scrub is most overdue at `now_secs`, if any is due.
 pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) -> Option<VolumeId> {
     let interval_secs = routine.scrub_interval?.as_secs();
@@ -51,12 +64,32 @@ pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) ->
 
 #[cfg(test)]
 mod tests {
-    use std::{num::NonZeroU64, time::Duration};
-
     use super::*;
 
     const DAY: u64 = 86_400;
     const NOW: u64 = 20_000 * DAY;
+
+    #[test]
+    fn reads_on_command_pause_only_for_clients_or_for_a_rate_that_was_set() {
+        let second_pause = |set_rate: Option<NonZeroU64>, is_used: bool| {
+            let routine = Routine {
+                scrub_interval: None,
+                scrub_bytes_per_sec: set_rate,
+                quiet_after_start: Duration::ZERO,
+                garbage_threshold: None,
+            };
+            let clients = ClientUse::default();
+            if is_used {
+                clients.note_use();
+            }
+            let pacer = Pacer::new(BASE_RATE);
+            let now = BootTime::default();
+            [(); 2].map(|()| pause_on_command(&routine, &clients, &pacer, BASE_RATE.get(), now))[1]
+        };
+        assert_eq!(second_pause(None, false), Duration::ZERO);
+        assert_eq!(second_pause(None, true), Duration::from_secs(1));
+        assert_eq!(second_pause(Some(BASE_RATE), false), Duration::from_secs(1));
+    }
 
     fn due_of(volumes: &[(u32, u64, u64)], days: Option<u64>) -> Option<u32> {
         let candidate = |(volume, completed_at_secs, size_bytes): &(u32, u64, u64)| Candidate {

@@ -1,7 +1,7 @@
 //! The background work of a server, with one worker per data directory, so that disks do not wait
 //! for each other.
 
-use std::{num::NonZeroU64, sync::Arc};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::Clock,
@@ -19,7 +19,7 @@ use super::{
     expired_garbage::{Estimates, is_first_member},
     metrics::{ScrubMetrics, VacuumMetrics},
     presence,
-    scrub_schedule::BASE_RATE,
+    scrub_schedule::pause_on_command,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
     verification_job,
     worker::Worker,
@@ -41,7 +41,6 @@ const MIN_REPAIRS_PER_SEC: u64 = 10;
 pub struct Maintenance {
     store: Store,
     workers: Arc<[Arc<Worker>]>,
-    scrub_bytes_per_sec: NonZeroU64,
 }
 
 impl Maintenance {
@@ -50,16 +49,16 @@ impl Maintenance {
         let metrics = (ScrubMetrics::register(metrics), VacuumMetrics::register(metrics));
         let worker = |dir| Worker::new(dir, store.clone(), routine, clock.clone(), metrics.clone());
         let workers = store.data_dirs().iter().cloned().map(worker).map(Arc::new).collect();
-        Self {
-            store,
-            workers,
-            scrub_bytes_per_sec: routine.scrub_bytes_per_sec.unwrap_or(BASE_RATE),
-        }
+        Self { store, workers }
     }
 
-    /// The rate at which background work reads one disk, in bytes per second.
-    pub(crate) fn scrub_rate(&self) -> NonZeroU64 {
-        self.scrub_bytes_per_sec
+    /// How long a listing pauses after it has read `bytes` of a volume.
+    pub(crate) fn listing_pause(&self, volume: &Volume, bytes: u64) -> Duration {
+        let worker = self.workers.iter().find(|worker| worker.has(volume));
+        worker.map_or(Duration::ZERO, |worker| {
+            let Worker { routine, dir, listings, clock, .. } = &**worker;
+            pause_on_command(routine, &dir.clients, listings, bytes, clock.boot())
+        })
     }
 
     /// Starts the workers. They end when the tasks are asked to stop.

@@ -10,6 +10,7 @@ use std::{collections::VecDeque, num::NonZeroU64, sync::Arc, time::Duration};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
+    pacer::Pacer,
     wire::{JobKind, JobPhase, JobProgress},
 };
 use parking_lot::{Condvar, Mutex};
@@ -20,6 +21,7 @@ use super::{
     retry_schedule::RetrySchedule,
     scrub_file::ScrubFile,
     scrub_job::scrub_rate,
+    scrub_schedule::BASE_RATE,
     vacuum_job::Vacuums,
     verification_job::verify_next,
     verifications::Verifications,
@@ -48,6 +50,8 @@ pub(super) struct Worker {
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
     pub(super) estimates: Estimates,
+    /// The rate limit that all listings of the directory's volumes share.
+    pub(super) listings: Pacer,
     /// The earliest time at which another volume may be vacuumed for garbage below the threshold.
     pub(super) next_trickle_at: Mutex<BootTime>,
     pub(super) wear: Mutex<WearCounter>,
@@ -91,6 +95,7 @@ impl Worker {
             vacuum_metrics,
             vacuums: Mutex::default(),
             estimates: Estimates::default(),
+            listings: Pacer::new(routine.scrub_bytes_per_sec.unwrap_or(BASE_RATE)),
             next_trickle_at: Mutex::default(),
             wear: Mutex::default(),
             next_watch_at: Mutex::default(),

@@ -12,7 +12,12 @@ use crate::{engine::volume::Volume, format::record_len};
 
 /// The size up to which neighbouring records are read together, with their data. Of a larger record,
 /// only the head and the tail are read.
-const JOINED_BYTES: u64 = 256 << 10;
+const JOINED_BYTES: u64 = 64 << 10;
+/// The most records that are read together. They take about 150 µs of a core, for which a client's
+/// request may have to wait.
+const JOINED_RECORDS: usize = 128;
+/// The minimum size of a read, so that the tail of a large record brings the head of the next.
+const AHEAD_BYTES: u64 = 4 << 10;
 
 pub(crate) trait NeedleVisitor {
     /// The length of the longest manifest that is read.
@@ -37,7 +42,7 @@ pub(crate) fn describe_live<V: NeedleVisitor>(volume: &Volume, visitor: &mut V) 
     let (revision, first_end, mut reader) = {
         let published = volume.published();
         let reader = RecordReader::new(published.dat.clone(), version, published.own_from);
-        (published.revision, published.end, reader)
+        (published.revision, published.end, reader.reading_ahead(AHEAD_BYTES, published.end))
     };
     let replaced = || io::Error::other("the volume was vacuumed meanwhile");
     let mut from = 0;
@@ -48,7 +53,8 @@ pub(crate) fn describe_live<V: NeedleVisitor>(volume: &Volume, visitor: &mut V) 
         while let Some(first) = rest.first() {
             let length_to =
                 |entry: &LiveEntry| entry.offset + record_len(entry.size, version) - first.offset;
-            let joined = rest.iter().take_while(|entry| length_to(entry) <= JOINED_BYTES).count();
+            let neighbours = rest.iter().take(JOINED_RECORDS);
+            let joined = neighbours.take_while(|entry| length_to(entry) <= JOINED_BYTES).count();
             if let Some(last) = rest[..joined].last() {
                 reader.load(first.offset, length_to(last));
             }
