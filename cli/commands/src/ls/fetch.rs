@@ -16,12 +16,12 @@ use dulse_shared::{
     wire::VolumeSpec,
 };
 use futures_util::{StreamExt, stream};
-use tokio::{fs::File, io::AsyncWriteExt, time::timeout};
+use tokio::time::timeout;
 
 use super::{
     buckets::Buckets,
-    errors::{blocking, failure},
-    spool::Spool,
+    errors::failure,
+    spool::{Spool, SpoolWriter},
 };
 
 const CONCURRENCY: usize = 4;
@@ -166,15 +166,13 @@ async fn download(
         Ok(body) => body.into_data_stream(),
         Err(error) => return Ok(Err(error.to_string())),
     };
-    let mut file = File::create(&path).await.map_err(failure)?;
+    let mut writer = SpoolWriter::create(path).map_err(failure)?;
     loop {
         match timeout(SILENCE_LIMIT, pieces.next()).await {
-            Ok(Some(Ok(piece))) => file.write_all(&piece).await.map_err(failure)?,
+            Ok(Some(Ok(piece))) => writer.append(&piece).map_err(failure)?,
             Ok(Some(Err(error))) => return Ok(Err(format!("{address} broke off: {error}"))),
-            Ok(None) => break,
+            Ok(None) => return Ok(writer.finish()),
             Err(_) => return Ok(Err(format!("{address} has stalled"))),
         }
     }
-    file.flush().await.map_err(failure)?;
-    blocking(move || Spool::open(path)).await
 }
