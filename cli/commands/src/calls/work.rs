@@ -8,24 +8,23 @@ use dulse_client::{
 };
 use dulse_shared::process::progress_bar::Bar;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::{Outcome, say};
 
-/// The polling intervals, each used for ten polls and the last one from then on. They start short,
-/// because small volumes finish quickly.
-const PAUSES: [Duration; 3] =
-    [Duration::from_millis(20), Duration::from_millis(100), Duration::from_secs(1)];
+/// The polling interval is the time so far divided by this, so a command outlasts its jobs by about 4%.
+const PAUSE_DIVISOR: u32 = 25;
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Polls until the jobs finish, and shows a progress bar meanwhile.
 pub(super) async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientError> {
     let mut progress = work.progress().await?;
     let bar = Bar::new(W::WORD, Some(progress.total_bytes));
-    let mut looks = 0;
+    let started = Instant::now();
     while !progress.is_complete {
         bar.advance(progress.done_bytes);
-        let pause = PAUSES.get(looks / 10).or(PAUSES.last()).copied().unwrap_or_default();
-        tokio::time::sleep(pause).await;
-        looks += 1;
+        sleep((started.elapsed() / PAUSE_DIVISOR).clamp(MIN_PAUSE, MAX_PAUSE)).await;
         progress = work.progress().await.inspect_err(|_| bar.clear())?;
     }
     bar.clear();
