@@ -24,6 +24,9 @@ impl<'a> Query<'a> {
 
     /// The first value of a parameter, decoded. Names are compared without regard to case.
     pub(super) fn value(self, name: &str) -> Option<Cow<'a, str>> {
+        if self.is_empty() {
+            return None;
+        }
         let mut pairs = form_urlencoded::parse(self.0.as_bytes());
         pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
