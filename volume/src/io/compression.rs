@@ -8,7 +8,7 @@ use std::{io, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use flate2::Crc;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -77,10 +77,8 @@ async fn try_compress(
     } else {
         None
     };
-    // The first step runs alone, because it usually shows whether the data compresses.
     let step = |start| run_step(plain.data.clone(), start);
-    let later = stream::iter((STEP_BYTES..plain_len).step_by(STEP_BYTES as usize)).map(step);
-    let mut steps = pin!(stream::once(step(0)).chain(later.buffered(core_count())));
+    let mut steps = pin!(run_steps(plain_len, core_count(), step));
     let mut member = GzipMember::default();
     let mut output = Collector::for_compression(dir, plain_len);
     while u64::from(member.crc.amount()) < plain_len {
@@ -97,6 +95,18 @@ async fn try_compress(
     let checksum = checksums.whole();
     let meta = table.add_to(&plain.meta, &checksums);
     Ok(meta.map(|meta| NewNeedle { key: plain.key, cookie: plain.cookie, data, checksum, meta }))
+}
+
+/// Runs the `step` for each start in `plain_len` bytes, `parallelism` at a time, and yields the results in
+/// order. The first runs alone, because it usually shows whether the data compresses.
+fn run_steps<F: Future>(
+    plain_len: u64,
+    parallelism: usize,
+    step: impl Fn(u64) -> F,
+) -> impl Stream<Item = F::Output> {
+    let first = stream::once(step(0));
+    let later = stream::iter((STEP_BYTES..plain_len).step_by(STEP_BYTES as usize)).map(step);
+    first.chain(later.buffered(parallelism))
 }
 
 async fn run_step(plain: NeedleData, start: u64) -> io::Result<Step> {
@@ -165,5 +175,30 @@ impl GzipMember {
         }
         self.len += output.len() as u64;
         Ok(output.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn the_steps_after_the_first_run_in_parallel() {
+        let begun = RefCell::new(Vec::new());
+        let step = async |start| {
+            begun.borrow_mut().push(start / STEP_BYTES);
+            if start > 0 {
+                std::future::pending::<()>().await;
+            }
+        };
+        let mut steps = pin!(run_steps(8 * STEP_BYTES, 3, &step));
+        assert_eq!(steps.next().now_or_never(), Some(Some(())));
+        assert_eq!(*begun.borrow(), [0]);
+        assert_eq!(steps.next().now_or_never(), None);
+        assert_eq!(*begun.borrow(), [0, 1, 2, 3]);
     }
 }

@@ -224,7 +224,8 @@ impl Server {
         self.put_needle(key, cookie, data, meta).await;
     }
 
-    async fn put_needle(&self, key: NeedleKey, cookie: Cookie, data: &[u8], meta: NeedleMeta) {
+    /// Stores a needle in volume 3 as it is given.
+    pub async fn put_needle(&self, key: NeedleKey, cookie: Cookie, data: &[u8], meta: NeedleMeta) {
         let volume = self.store.volume(VolumeId::new(3).unwrap()).unwrap();
         let needle = NewNeedle {
             key,

@@ -1,8 +1,9 @@
 //! GET and HEAD of needles over a real socket.
 
+use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD as BASE64};
+use dulse_shared::id::{Cookie, Fid};
+use dulse_volume::format::NeedleMeta;
 use reqwest::{Method, StatusCode};
-
-use dulse_shared::id::Cookie;
 
 use crate::harness::{NOW_SECS, Server, gzip, noise};
 
@@ -280,4 +281,20 @@ async fn a_file_whose_chunk_is_gone_is_never_read_short() {
     server.send(server.request(Method::DELETE, "/3,02637037d6")).await;
     let refused = server.get(FID).await;
     assert_eq!(refused.status, StatusCode::NOT_FOUND, "its beginning is gone too");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_range_of_a_small_compressed_file_decompresses_only_its_blocks() {
+    let server = Server::start().await;
+    // The first of the two blocks is no deflate data, so any read that decompresses it fails.
+    let last_block = gzip(b"the last block");
+    let stored = [&last_block[..10], &[0xff; 20], &last_block[10..]].concat();
+    let table = [65_536 + 14, 0, 30].map(u32::to_be_bytes);
+    let pairs = format!(r#"{{"dulse:gzip":"{}"}}"#, BASE64.encode(table.as_flattened()));
+    let meta = NeedleMeta { is_gzipped: true, pairs: pairs.into(), ..NeedleMeta::default() };
+    let Fid { key, cookie, .. } = FID[1..].parse().unwrap();
+    server.put_needle(key, cookie, &stored, meta).await;
+    let typed = format!("{FID}.txt");
+    assert_eq!(server.read_with(&typed, "range", "bytes=65540-65543").await.text(), "last");
+    assert!(server.get(&typed).await.status.is_server_error());
 }

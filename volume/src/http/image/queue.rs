@@ -176,15 +176,43 @@ mod tests {
         assert_eq!(result(SMALL_BYTES).unwrap().len(), SMALL_BYTES);
     }
 
+    /// Serializes the tests that use the process's workers.
+    static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+    fn source(len: u64, ts: Ts) -> Source {
+        let key = NeedleKey::new(1).unwrap();
+        let version = VersionId { volume: "1".parse().unwrap(), key, ts, len, checksum: 0 };
+        Source { version, len, is_gzipped: false }
+    }
+
+    fn transform(query: &str) -> Transform {
+        Transform::parse(Query::new(Some(query))).unwrap().unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_the_same_version_and_parameters_are_served_without_the_source() {
+        let _alone = ALONE.lock().await;
+        let mut png = io::Cursor::new(Vec::new());
+        image::RgbImage::new(8, 8).write_to(&mut png, image::ImageFormat::Png).unwrap();
+        let png = Bytes::from(png.into_inner());
+        let len = png.len() as u64;
+        let data = async { Ok(stream::iter([Ok(png)]).boxed()) };
+        let rendered = transformed(source(len, Ts(2)), data, transform("width=4")).await.unwrap();
+        let without_source = async |ts, query| {
+            let data = async { Err(Problem::new(Code::NotFound, "the source was opened")) };
+            transformed(source(len, ts), data, transform(query)).await.map_err(|it| it.code)
+        };
+        assert_eq!(without_source(Ts(2), "width=4").await, Ok(rendered));
+        assert_eq!(without_source(Ts(3), "width=4").await, Err(Code::NotFound));
+        assert_eq!(without_source(Ts(2), "width=4&format=jpeg").await, Err(Code::NotFound));
+    }
+
     #[tokio::test]
     async fn requests_beyond_the_limits_are_refused_without_waiting() {
-        let transform = Transform::parse(Query::new(Some("width=1"))).unwrap().unwrap();
+        let _alone = ALONE.lock().await;
         let stalled = |len| {
-            let key = NeedleKey::new(1).unwrap();
-            let version =
-                VersionId { volume: "1".parse().unwrap(), key, ts: Ts(1), len, checksum: 0 };
-            let source = Source { version, len, is_gzipped: false };
-            Box::pin(transformed(source, async { Ok(stream::pending().boxed()) }, transform))
+            let data = async { Ok(stream::pending().boxed()) };
+            Box::pin(transformed(source(len, Ts(1)), data, transform("width=1")))
         };
         let refusal = |len| stalled(len).now_or_never().map(|result| result.unwrap_err().code);
         assert_eq!(refusal(max_source_bytes() as u64 + 1), Some(Code::TooLarge));
