@@ -2,6 +2,7 @@
 //! purges of the trash, and restoring removed files.
 
 mod expired_garbage;
+pub(crate) mod listing_pace;
 mod metrics;
 pub(crate) mod presence;
 pub(crate) mod purge;

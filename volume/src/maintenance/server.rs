@@ -19,7 +19,6 @@ use super::{
     expired_garbage::{Estimates, is_first_member},
     metrics::{ScrubMetrics, VacuumMetrics},
     presence,
-    scrub_schedule::pause_on_command,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
     verification_job,
     worker::Worker,
@@ -55,10 +54,7 @@ impl Maintenance {
     /// How long a listing pauses after it has read `bytes` of a volume.
     pub(crate) fn listing_pause(&self, volume: &Volume, bytes: u64) -> Duration {
         let worker = self.workers.iter().find(|worker| worker.has(volume));
-        worker.map_or(Duration::ZERO, |worker| {
-            let Worker { routine, dir, listings, clock, .. } = &**worker;
-            pause_on_command(routine, &dir.clients, listings, bytes, clock.boot())
-        })
+        worker.map_or(Duration::ZERO, |worker| worker.listings.pause(volume, bytes))
     }
 
     /// Starts the workers. They end when the tasks are asked to stop.

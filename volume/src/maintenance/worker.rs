@@ -10,18 +10,17 @@ use std::{collections::VecDeque, num::NonZeroU64, sync::Arc, time::Duration};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
-    pacer::Pacer,
     wire::{JobKind, JobPhase, JobProgress},
 };
 use parking_lot::{Condvar, Mutex};
 
 use super::{
     expired_garbage::Estimates,
+    listing_pace::ListingPace,
     metrics::{ScrubMetrics, VacuumMetrics},
     retry_schedule::RetrySchedule,
     scrub_file::ScrubFile,
     scrub_job::scrub_rate,
-    scrub_schedule::BASE_RATE,
     vacuum_job::Vacuums,
     verification_job::verify_next,
     verifications::Verifications,
@@ -50,8 +49,7 @@ pub(super) struct Worker {
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
     pub(super) estimates: Estimates,
-    /// The rate limit that all listings of the directory's volumes share.
-    pub(super) listings: Pacer,
+    pub(super) listings: ListingPace,
     /// The earliest time at which another volume may be vacuumed for garbage below the threshold.
     pub(super) next_trickle_at: Mutex<BootTime>,
     pub(super) wear: Mutex<WearCounter>,
@@ -95,7 +93,7 @@ impl Worker {
             vacuum_metrics,
             vacuums: Mutex::default(),
             estimates: Estimates::default(),
-            listings: Pacer::new(routine.scrub_bytes_per_sec.unwrap_or(BASE_RATE)),
+            listings: ListingPace::new(routine),
             next_trickle_at: Mutex::default(),
             wear: Mutex::default(),
             next_watch_at: Mutex::default(),

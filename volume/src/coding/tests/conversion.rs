@@ -1,6 +1,9 @@
 //! A replica becomes a stub and a full replica again, on the simulated disk.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use dulse_shared::{
@@ -35,6 +38,7 @@ use crate::{
     erasure::{BaseReader, BaseRow, Descriptor, PAGE_BYTES, seal},
     format::{NeedleMeta, NewNeedle, OffsetWidth},
     io::reader::{Found, ReadError, read_needle},
+    maintenance::{Routine, listing_pace::ListingPace},
 };
 
 const RUN: Incarnation = Incarnation(1);
@@ -272,4 +276,25 @@ fn verification_finds_valid_pages_with_wrong_content() {
     verify(&[]).unwrap();
     assert!(verify(&[2]).unwrap_err().to_string().contains("parity"));
     assert!(verify(&[0]).is_err());
+}
+
+#[test]
+fn a_listing_on_an_idle_disk_pauses_only_if_it_reads_shards() {
+    let runtime = Runtime::new().unwrap();
+    let rig = Rig::new(&runtime, 1);
+    let pace = ListingPace::new(Routine {
+        scrub_interval: None,
+        scrub_bytes_per_sec: None,
+        quiet_after_start: Duration::ZERO,
+        garbage_threshold: None,
+    });
+    let idle_pause = || {
+        // The first call notices the earlier writes.
+        pace.pause(&rig.volume, 0);
+        rig.volume.clock().advance(Duration::from_secs(1));
+        [(); 2].map(|()| pace.pause(&rig.volume, 20 << 20))[1]
+    };
+    assert_eq!(idle_pause(), Duration::ZERO);
+    rig.convert(Output::Stub(&rig.committed_base())).unwrap();
+    assert_eq!(idle_pause(), Duration::from_secs(1));
 }
