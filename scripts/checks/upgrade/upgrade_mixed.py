@@ -1,6 +1,8 @@
 """The upgrade of a cluster with every role and S3 feature, whose volumes invite moves."""
 
 import hashlib
+import os
+import signal
 import time
 from contextlib import ExitStack
 from dataclasses import replace
@@ -76,7 +78,9 @@ def require_finalize_refused(cluster: Deployment) -> None:
 
 
 def require_gateway_refused(cluster: Deployment, gateway: Dulse) -> None:
-    """It may neither serve a request nor claim that an object is absent."""
+    """The status must name it. It may neither serve a request nor claim that an object is absent."""
+    naming = f"{gateway.s3.address} runs an earlier release"
+    wait_until("the status names the old gateway", lambda: naming in cluster.admin.attempt("status").stdout)
     for method in ("GET", "PUT", "DELETE"):
         status, _, body = gateway.s3.call(method, "plain/old/described")
         if status < 400 or status == 404:
@@ -180,11 +184,19 @@ class MixedUpgrade(Upgrade):
 
     def finalize(self) -> None:
         compare(self.forgotten, self.sample, self.expected)
-        super().finalize()
+        if self.raises_level:
+            require_finalize_refused(self.cluster)
+        # Only a gateway that is silent can be overlooked.
+        os.kill(self.forgotten.pid, signal.SIGSTOP)
+        try:
+            super().finalize()
+        finally:
+            os.kill(self.forgotten.pid, signal.SIGCONT)
+        if self.raises_level:
+            require_gateway_refused(self.cluster, self.forgotten)
         self.wait_for_progress()
         self.watch()
         if self.raises_level:
-            require_gateway_refused(self.cluster, self.forgotten)
             require_servers_refused(self.cluster, self.cluster.first_binary)
         else:
             compare(self.forgotten, self.sample, self.expected)
