@@ -68,11 +68,18 @@ pub(super) struct StallTimer<'a> {
     volume: &'a Volume,
     seen: u64,
     stalled_for: Duration,
+    /// Whether the write has waited for a move, whose last epoch looks like any other.
+    has_met_move: bool,
 }
 
 impl<'a> StallTimer<'a> {
     pub(super) fn start(volume: &'a Volume) -> Self {
-        Self { volume, seen: volume.progress.count(), stalled_for: Duration::ZERO }
+        Self {
+            volume,
+            seen: volume.progress.count(),
+            stalled_for: Duration::ZERO,
+            has_met_move: false,
+        }
     }
 
     /// Adds `waited` to the time without progress, and returns whether the client should give up.
@@ -80,23 +87,59 @@ impl<'a> StallTimer<'a> {
         let seen = std::mem::replace(&mut self.seen, self.volume.progress.count());
         self.stalled_for =
             if seen == self.seen { self.stalled_for + waited } else { Duration::ZERO };
-        self.stalled_for >= self.limit()
+        let limit = self.limit();
+        self.stalled_for >= limit
     }
 
-    fn limit(&self) -> Duration {
+    fn limit(&mut self) -> Duration {
         let config = self.volume.config();
         // A move commits the pending writes only in its epoch with an extra member, which slow
         // disks reach late.
-        let is_moving = config.members.len() > config.log_copies()
+        self.has_met_move |= config.members.len() > config.log_copies()
             || self.volume.move_order.target(self.volume.clock()).is_some();
         if self.volume.condition().takes_deletes() {
             LIMIT
         } else if config.members.len() < config.log_copies() {
             LIMIT_WITHOUT_MEMBER
-        } else if is_moving {
+        } else if self.has_met_move {
             LIMIT
         } else {
             LIMIT_BETWEEN_EPOCHS
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::Clock,
+        id::ClusterId,
+        wire::{Epoch, Member, VolumeConfig, VolumeState},
+    };
+
+    use super::*;
+    use crate::{
+        disk::simulated::SimulatedDisk,
+        store::test_store::{create_volume, open},
+    };
+
+    #[test]
+    fn a_write_keeps_the_limit_of_a_move_through_its_last_epoch() {
+        let (store, _jobs) = open(&SimulatedDisk::new(1), &Clock::System);
+        let volume = create_volume(&store);
+        let own = volume.config().members[0];
+        let target = Member { server: ServerId::from(5), ..own };
+        let enter = |epoch, members| {
+            let state = VolumeState::Repairing { target: target.server };
+            let config = VolumeConfig { epoch, members, state, ..(*volume.config()).clone() };
+            volume.accept_config(ClusterId::from(1), config).unwrap();
+        };
+        enter(Epoch(2), vec![own, target]);
+        let mut timer = StallTimer::start(&volume);
+        assert!(!timer.has_expired(LIMIT_BETWEEN_EPOCHS));
+        enter(Epoch(3), vec![own]);
+        assert!(!timer.has_expired(CHECK_INTERVAL));
+        assert!(timer.has_expired(LIMIT));
+        assert!(StallTimer::start(&volume).has_expired(LIMIT_BETWEEN_EPOCHS));
     }
 }
