@@ -13,8 +13,8 @@ use crate::{engine::volume::Volume, format::record_len};
 /// The size up to which neighbouring records are read together, with their data. Of a larger record,
 /// only the head and the tail are read.
 const JOINED_BYTES: u64 = 64 << 10;
-/// The most records that are read together. They take about 150 µs of a core, for which a client's
-/// request may have to wait.
+/// The most records that are read together. A client's request may have to wait for the core
+/// that describes them.
 const JOINED_RECORDS: usize = 128;
 /// The minimum size of a read, so that the tail of a large record brings the head of the next.
 const AHEAD_BYTES: u64 = 4 << 10;
