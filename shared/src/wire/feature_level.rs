@@ -20,6 +20,7 @@ use super::{Code, Problem};
 /// | 7 | 0.3.0 | Staged moves, placements as the least separation, stored page checksums |
 /// | 8 | 0.4.0 | Compression, counts of bad sectors, editable disk types and placements |
 /// | 9 | 0.5.0 | Trusted clients, revoked secret keys, the origin of declared policies, undelete, upload links |
+/// | 10 | 0.6.0 | Kept tombstones and the key floor, S3's recorded endpoints |
 ///
 /// This build runs a cluster from [`Self::LOWEST`] on. It reads the data of every level, and raises a
 /// lower one by itself. The names of lower levels serve only those readers.
@@ -55,10 +56,14 @@ impl FeatureLevel {
     pub const STORED_COPIES: Self = Self(9);
     /// The level from which all volume servers know upload links.
     pub const UPLOAD_LINKS: Self = Self(9);
+    /// The level from which vacuums keep recent tombstones, and record the highest key that they drop.
+    pub const KEY_FLOOR: Self = Self(10);
+    /// The level from which the catalog records the host names of S3's endpoints.
+    pub const S3_ENDPOINTS: Self = Self(10);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
-    pub const LOWEST: Self = Self(8);
+    pub const LOWEST: Self = Self(9);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self(9);
+    pub const HIGHEST: Self = Self(10);
 
     /// Whether this is the initial level, which stored formats omit.
     pub fn is_initial(&self) -> bool {
