@@ -56,7 +56,10 @@ const ROLES: [&str; 4] = ["server", "master", "volume", "s3"];
 /// The headings of `--help`, each with its keywords. A flag goes under the first heading with a
 /// keyword in the flag's name, or else under "Options".
 const HEADINGS: [(&str, &[&str]); 5] = [
-    ("Security", &["cluster-secret", "tls", "s3-only", "trusted-clients", "jwt", "token"]),
+    (
+        "Security",
+        &["cluster-secret", "tls", "s3-only", "trusted-clients", "trusted-uploads", "jwt", "token"],
+    ),
     ("S3", &["s3", "catalog-url", "trusted-proxies"]),
     ("Replication", &["replication", "data-center", "rack", "repair", "erasure"]),
     (

@@ -87,6 +87,11 @@ pub(super) fn rewrite(args: impl IntoIterator<Item = OsString>) -> Result<Rewrit
         let value = value.map(str::to_owned).unwrap_or_else(|| {
             args.next().and_then(|value| value.into_string().ok()).unwrap_or_default()
         });
+        if flag == "trusted-clients" {
+            let is_volume_server = rewritten.iter().any(|arg| arg == "volume");
+            rewritten.extend(white_list(&value, is_volume_server)?);
+            continue;
+        }
         let takes_several = |arg: &OsString| arg == "volume" || arg == "server";
         let has_data_dirs = rewritten.iter().any(takes_several);
         if flag == "dir" && value.contains(',') && !has_data_dirs {
@@ -117,6 +122,22 @@ pub(super) fn rewrite(args: impl IntoIterator<Item = OsString>) -> Result<Rewrit
         }
     }
     Ok(Rewritten { args: rewritten, warnings })
+}
+
+/// The flags for `-whiteList`. In SeaweedFS, an unlisted address can neither delete nor upload, and an
+/// empty list restricts nothing.
+fn white_list(value: &str, is_volume_server: bool) -> Result<Vec<OsString>, String> {
+    if value.split(',').all(|entry| entry.trim().is_empty()) {
+        return Ok(Vec::new());
+    }
+    if is_volume_server {
+        return Err(
+            "-whiteList is not supported here, because the masters send their list to every \
+                    volume server: give them --trusted-clients and --trusted-uploads-only"
+                .to_owned(),
+        );
+    }
+    Ok(vec![format!("--trusted-clients={value}").into(), "--trusted-uploads-only".into()])
 }
 
 /// Describes an error about a flag with one dash by the name that the user `typed`. clap reads such

@@ -14,6 +14,9 @@ use tokio::runtime::{Builder, Runtime};
 /// Long enough for volume growth on a busy machine. A slower request is considered hung.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The header by which a cluster port knows dulse's own requests.
+pub(crate) const PEER: (&str, &str) = ("dulse-feature-level", "10");
+
 /// An HTTP response.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
@@ -55,6 +58,12 @@ impl Answer {
 #[track_caller]
 pub(crate) fn get(url: &str) -> Answer {
     send(Method::GET, url, &[], Vec::new())
+}
+
+/// Like [`get`], for a cluster port.
+#[track_caller]
+pub(crate) fn get_as_peer(url: &str) -> Answer {
+    send(Method::GET, url, &[PEER], Vec::new())
 }
 
 /// Reads a fid by following the master's redirect.

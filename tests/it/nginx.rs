@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
 
 use crate::{
@@ -26,6 +26,15 @@ impl Nginx {
     /// Proxies every request to `upstream`, with further `directives`, which may use the cache `files`. Started by root, its workers run
     /// as another user. Skips the test if nginx is not installed.
     pub fn start(upstream: &str, directives: &str) -> Option<Self> {
+        Self::start_with("", upstream, directives)
+    }
+
+    /// Like [`Self::start`], but the workers run as this process's user.
+    pub fn start_as_own_user(upstream: &str, directives: &str) -> Option<Self> {
+        Self::start_with(if geteuid().is_root() { "user root;" } else { "" }, upstream, directives)
+    }
+
+    fn start_with(main_directives: &str, upstream: &str, directives: &str) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let address = format!("127.0.0.1:{}", free_port());
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
@@ -33,7 +42,7 @@ impl Nginx {
         // The workers must reach their directories.
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let config = format!(
-            "daemon off; pid pid; events {{}}
+            "{main_directives} daemon off; pid pid; events {{}}
             http {{
                 access_log off; {temporary}
                 proxy_cache_path cache keys_zone=files:1m;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, free_port, process, run},
-    http::{Answer, attempt, get, get_by_way_of, send},
+    http::{Answer, PEER, attempt, get, get_as_peer, get_by_way_of, send},
     needles::{assign, body, try_assign},
     s3_client::{Caller, PART_BYTES},
 };
@@ -22,13 +22,14 @@ fn gateway_url(server: &Server, fid: &str) -> String {
 /// The first of ten fids, assigned as a gateway does.
 fn batch(master: &Server) -> String {
     let address = master.master_cluster_address();
-    let assigned = get(&format!("http://{address}/gateway/dir/assign?collection=s3&count=10"));
+    let assigned =
+        get_as_peer(&format!("http://{address}/gateway/dir/assign?collection=s3&count=10"));
     assigned.json()["fid"].as_str().unwrap().to_owned()
 }
 
 #[track_caller]
 fn store(server: &Server, fid: &str, data: &[u8]) {
-    let stored = send(Method::PUT, &gateway_url(server, fid), &[RECORD], data.to_vec());
+    let stored = send(Method::PUT, &gateway_url(server, fid), &[RECORD, PEER], data.to_vec());
     assert_eq!(stored.status, 201, "{}", stored.text());
 }
 
@@ -73,7 +74,7 @@ fn scenario_no_public_route_reads_replaces_or_deletes_an_s3_needle() {
         put(&format!("{}?cm=true", list.url), &manifest(&fid, data.len())).error(403, "forbidden");
         // As an earlier release would have stored it.
         let unchecked = gateway_url(&server, &format!("{}?cm=true", list.fid));
-        assert_eq!(put(&unchecked, &manifest(&fid, data.len())).status, 201);
+        assert_eq!(send(Method::PUT, &unchecked, &[PEER], manifest(&fid, data.len())).status, 201);
         for via in [&server, &replica, &forwarder] {
             let url = format!("{}/{fid}", via.volume_url());
             get(&url).error(403, "forbidden");
@@ -87,7 +88,7 @@ fn scenario_no_public_route_reads_replaces_or_deletes_an_s3_needle() {
             let list = format!("{}/{}", via.volume_url(), list.fid);
             get(&list).error(503, "volume_unavailable");
             delete(&list).error(503, "volume_unavailable");
-            assert!(get(&gateway_url(via, &fid)).body == data);
+            assert!(get_as_peer(&gateway_url(via, &fid)).body == data);
         }
     }
     get_by_way_of(&server.master_url(), &first).error(403, "forbidden");
@@ -143,7 +144,7 @@ fn the_unwritten_and_deleted_fids_of_a_batch_are_reserved() {
         assert_eq!(delete(url).status, 404);
     }
     store(&server, &fid, b"object");
-    assert_eq!(delete(&gateway_url(&server, &fid)).status, 202);
+    assert_eq!(send(Method::DELETE, &gateway_url(&server, &fid), &[PEER], Vec::new()).status, 202);
     put(&url, b"squatter").error(403, "forbidden");
 }
 
@@ -204,10 +205,10 @@ fn a_gateway_reads_data_and_record_in_every_read_mode() {
     for mode in ["proxy", "redirect", "local"] {
         let via = server.volume_server().flag(format!("--read-mode={mode}")).start();
         for url in [gateway_url(&via, &chunk), gateway_url(&via, &list)] {
-            let range = send(Method::GET, &url, &[("range", "bytes=2-4")], Vec::new());
-            let head = send(Method::HEAD, &url, &[], Vec::new());
+            let range = send(Method::GET, &url, &[("range", "bytes=2-4"), PEER], Vec::new());
+            let head = send(Method::HEAD, &url, &[PEER], Vec::new());
             assert_eq!(head.header("content-length").as_deref(), Some("10"));
-            for (answer, data) in [(get(&url), "0123456789"), (range, "234"), (head, "")] {
+            for (answer, data) in [(get_as_peer(&url), "0123456789"), (range, "234"), (head, "")] {
                 assert_eq!(answer.text(), data, "{mode}");
                 assert_eq!(answer.header(RECORD.0).as_deref(), Some(RECORD.1), "{mode}");
             }

@@ -114,7 +114,7 @@ fn a_running_leader_that_lacks_an_epoch_is_detected() {
         let cluster = id("cluster").parse().unwrap();
         let volume_server = id("server").parse().unwrap();
         let offer = LineageOffer::new(cluster, volume_server, later, Lineage::default());
-        let headers = [("content-type", "application/json")];
+        let headers = [("content-type", "application/json"), crate::http::PEER];
         let reply = send(Method::POST, &url, &headers, serde_json::to_vec(&offer).unwrap());
         (reply.json() == "stored").then_some(())
     });

@@ -6,7 +6,7 @@ use reqwest::Method;
 
 use crate::{
     harness::{Server, eventually},
-    http::{get, send},
+    http::{PEER, get, get_as_peer, send},
     live_dir::entries_in,
     needles::assign,
 };
@@ -16,11 +16,11 @@ fn cross_site_requests_cannot_reach_cluster_ports_or_grow_volumes() {
     let server = Server::builder().start();
     let port = server.master_address().rsplit_once('.').unwrap().1.to_owned();
     let masters = format!("http://127.0.0.1:{port}/admin/masters");
-    assert_eq!(get(&masters).status, 200);
+    assert_eq!(get_as_peer(&masters).status, 200);
     for (name, value) in
         [("host", "evil.example"), ("origin", "http://127.0.0.1"), ("origin", "null")]
     {
-        let refused = send(Method::GET, &masters, &[(name, value)], Vec::new());
+        let refused = send(Method::GET, &masters, &[(name, value), PEER], Vec::new());
         refused.error(403, "forbidden");
     }
     let grow = format!("{}/vol/grow?count=1", server.master_url());

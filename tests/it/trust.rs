@@ -4,9 +4,11 @@
 
 mod commands;
 mod links;
+mod owner;
 mod routes;
+mod status;
 mod tokens;
-mod upgrade;
+mod uploads;
 
 use std::{
     fs,

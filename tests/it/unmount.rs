@@ -24,7 +24,7 @@ fn a_server_does_not_acknowledge_what_it_would_write_into_an_empty_mount_point()
         let server = from_value(identity["server"].clone()).unwrap();
         let offer = LineageOffer::new(cluster, server, lineage.clone(), Lineage::default());
         let url = format!("http://{}{}", volume.volume_cluster_address(), LineageOffer::ROUTE);
-        let headers = [("content-type", "application/json")];
+        let headers = [("content-type", "application/json"), crate::http::PEER];
         send(Method::POST, &url, &headers, serde_json::to_vec(&offer).unwrap()).json()
     };
     let first = Lineage::default().advanced(1);

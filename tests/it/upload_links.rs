@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 
 use crate::{
     harness::{Role, Server, ServerBuilder, eventually},
-    http::{attempt, get, raw, runtime, send},
+    http::{PEER, attempt, get, raw, runtime, send},
     needles::body,
     rust_client::links::link_for_a_photo,
     site::{LIMIT, Site},
@@ -205,11 +205,12 @@ fn race(prefixes: &[String], target: &str, seed: u64) -> BTreeSet<Vec<u8>> {
         let url = format!("{}{target}", prefixes.choose(rng).unwrap());
         start.wait();
         if rng.random_bool(0.2) {
-            let deleted = attempt(Method::DELETE, &url, &[], Vec::new());
+            let deleted = attempt(Method::DELETE, &url, &[PEER], Vec::new());
             assert!(deleted.as_ref().is_ok_and(|it| it.status == 401), "{url}: {deleted:?}");
             return None;
         }
-        let stored = attempt(Method::PUT, &url, &[("Content-Type", kind)], content.clone()).ok()?;
+        let stored =
+            attempt(Method::PUT, &url, &[("Content-Type", kind), PEER], content.clone()).ok()?;
         assert!(stored.status >= 400 || (kind == "image/png" && content.len() <= 100_000), "{url}");
         (stored.status < 300).then_some(content)
     };

@@ -51,6 +51,9 @@ pub struct VolumeServerConfig {
 pub struct VolumeOptions {
     /// Whether the public port refuses all requests for needles.
     pub s3_only: bool,
+    /// Whether `owner` is trusted only if the masters' flag lists it, because a proxy may run as that
+    /// user.
+    pub distrusts_owner: bool,
     /// Whether a master in this process keeps its files in a data directory. If so, no remedy may
     /// advise moving that directory.
     pub is_beside_master: bool,

@@ -24,9 +24,9 @@ use dulse_shared::{
         port::{BindError, Port},
         tasks::Tasks,
     },
-    protocol::undelete::DEFAULT_KEEP_DELETED,
+    protocol::{access::Protections, undelete::DEFAULT_KEEP_DELETED},
     traffic::TrafficCounter,
-    wire::{DirReport, FeatureLevel, Incarnation, Warning},
+    wire::{DirReport, Incarnation, Warning},
 };
 use futures_util::future::BoxFuture;
 use tokio::{
@@ -36,6 +36,7 @@ use tokio::{
 
 use crate::{
     cluster::{
+        access::ClientAccess,
         admin::cluster_routes,
         erase::erase_routes,
         heartbeat::report_to_all,
@@ -145,7 +146,7 @@ impl VolumeServer {
             public: public.address,
             cluster: cluster.address,
             cluster_url: cluster.reached_at(&at.advertise),
-            masters: Arc::new(Masters::new(config.masters.clone())),
+            masters: Arc::new(masters_of(&config)),
             acknowledged,
             report_numbers: Arc::default(),
             incarnation: run,
@@ -369,10 +370,14 @@ async fn open_store(
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });
     let store = opened.await??;
-    if store.level().active() >= FeatureLevel::UNDELETE {
-        store.shared().retention.assume(DEFAULT_KEEP_DELETED);
-    }
+    store.shared().retention.assume(DEFAULT_KEEP_DELETED);
     Ok((store, jobs))
+}
+
+fn masters_of(config: &VolumeServerConfig) -> Masters {
+    let own = Protections::of(&config.listening.tokens, config.options.s3_only);
+    let access = ClientAccess::new(own, config.options.distrusts_owner);
+    Masters::new(config.masters.clone()).with_access(access)
 }
 
 /// The fid API of the cluster port, for gateways and for trusted clients.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::{
     net::{
         address::is_loopback,
+        gateway::TRUSTED_PREFIX,
         public_url::{host_of, with_host},
     },
     protocol::{
@@ -13,8 +14,8 @@ use dulse_shared::{
         status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
     },
     wire::{
-        CodingStatus, DirReport, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status,
-        Warning,
+        CodingStatus, DirReport, EventTargetStatus, FeatureLevel, FindingCode, Location,
+        MasterReport, S3Status, Warning,
     },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -242,6 +243,28 @@ pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
         return Ok(status);
     }
     Ok(ask(client, &health.leader).await.unwrap_or(status))
+}
+
+/// Like [`fetch`], with the addresses of refused clients. A master gives them only to a trusted client,
+/// so they are asked for on a cluster port, and left out if none admits this client.
+pub async fn fetch_with_addresses(client: &Client) -> Result<HealthReport, ClientError> {
+    let mut status = fetch(client).await?;
+    if status.notices.iter().all(|it| it.code != FindingCode::UntrustedClients.as_str()) {
+        return Ok(status);
+    }
+    let path = &format!("{TRUSTED_PREFIX}/cluster/health");
+    let ask_privately =
+        async |address: String| client.peers().fetch::<VerbatimReport>(&address, path, LIMIT).await;
+    let mut asked: FuturesUnordered<_> =
+        client.masters().cluster_addresses().map(ask_privately).collect();
+    while let Some(response) = asked.next().await {
+        if let Ok(VerbatimReport(mut private)) = response {
+            status.notices = private.notices;
+            status.verbatim.extend(private.verbatim.remove_entry("notices"));
+            break;
+        }
+    }
+    Ok(status)
 }
 
 /// Like [`fetch`], but waits while the cluster is starting, because its findings are unknown until

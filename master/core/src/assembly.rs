@@ -23,7 +23,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
-    protocol::call::CallClient,
+    protocol::{access::Protections, call::CallClient},
 };
 
 use super::{
@@ -33,7 +33,12 @@ use super::{
 use crate::{
     assign::{Assigner, forward::ASSIGN},
     catalog_service::CatalogService,
-    cluster::{Cluster, boards::ConvergenceSettings, revision::RoundGate, upgrade},
+    cluster::{
+        Cluster,
+        boards::{AccessSettings, ConvergenceSettings},
+        revision::RoundGate,
+        upgrade,
+    },
     coding::{self, Coordinator},
     control::{
         cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, progress,
@@ -69,8 +74,14 @@ pub fn serving(
     if let Some(tls) = &config.listening.tls {
         cluster.masters.own_tls.get_or_init(|| tls.clone());
     }
-    cluster.access.configure(config.trusted_clients, config.listening.admits_all_local_users());
-    cluster.access.keep_deleted.get_or_init(|| options.keep_deleted);
+    cluster.access.configure(AccessSettings {
+        trusted_clients: config.trusted_clients,
+        is_trust_implicit: options.is_trust_implicit,
+        trusted_uploads_only: options.trusted_uploads_only,
+        protections: Protections::of(&config.listening.tokens, options.s3_only),
+        admits_all_local_users: config.listening.admits_all_local_users(),
+        keep_deleted: options.keep_deleted,
+    });
     let default_replication = DefaultReplication {
         placement: config.default_replication,
         is_implicit: options.is_replication_implicit,

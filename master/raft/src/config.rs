@@ -63,6 +63,10 @@ pub struct MasterOptions {
     pub is_scrub_interval_implicit: bool,
     /// Whether the fid API is disabled, so that only S3 is served.
     pub s3_only: bool,
+    /// Whether only trusted clients may add files.
+    pub trusted_uploads_only: bool,
+    /// Whether the trusted clients are a default instead of set by a flag.
+    pub is_trust_implicit: bool,
     /// How long deleted and overwritten files can be undeleted.
     pub keep_deleted: Duration,
     /// The policy that chooses the erasure code for full volumes. `None` means `auto` in a new
@@ -99,6 +103,8 @@ impl Default for MasterOptions {
             scrub_interval: Duration::from_secs(3_600),
             is_scrub_interval_implicit: false,
             s3_only: false,
+            trusted_uploads_only: false,
+            is_trust_implicit: false,
             keep_deleted: DEFAULT_KEEP_DELETED,
             erasure_coding: None,
             erasure_after: Duration::from_secs(3_600),

@@ -71,6 +71,9 @@ async fn refuse_administration(
         None => {
             match state.admin_key {
                 Some(_) => admin_auth::check_token(&state, &head.headers)?,
+                None if head.uri.path() == "/col/delete" => {
+                    state.require_collection_deleter(&head)?;
+                }
                 None => state.require_trust(&head, head.uri.path())?,
             }
             return Ok(next.run(Request::from_parts(head, body)).await);

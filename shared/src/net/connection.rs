@@ -9,7 +9,7 @@ use std::{
 use http::Extensions;
 use rustix::process::geteuid;
 
-use crate::platform::socket_owner;
+use crate::platform::{socket_owner, unmapped_uid};
 
 const ROOT_UID: u32 = 0;
 
@@ -19,6 +19,8 @@ pub(super) enum PeerUser {
     /// The user that runs this server.
     Own,
     Root,
+    /// The server's own user, or any user that the server's user namespace does not map.
+    OwnOrUnmapped,
     /// Any other user, or a peer whose socket is closed or in another network namespace.
     Other,
 }
@@ -57,7 +59,7 @@ impl Connection {
             return None;
         }
         if !can_identify_users() {
-            return Some(PeerUser::Own);
+            return Some(PeerUser::with_uid(Some(geteuid().as_raw())));
         }
         if let Some(user) = self.user.get() {
             return Some(*user);
@@ -76,11 +78,21 @@ impl Connection {
 impl PeerUser {
     fn with_uid(uid: Option<u32>) -> Self {
         match uid {
+            Some(uid) if uid == geteuid().as_raw() && runs_as_unmapped_user() => {
+                Self::OwnOrUnmapped
+            }
             Some(uid) if uid == geteuid().as_raw() => Self::Own,
             Some(ROOT_UID) => Self::Root,
             _ => Self::Other,
         }
     }
+}
+
+/// Whether the server has the uid that its user namespace shows for every user outside it.
+pub(super) fn runs_as_unmapped_user() -> bool {
+    static IS_UNMAPPED: LazyLock<bool> =
+        LazyLock::new(|| unmapped_uid() == Some(geteuid().as_raw()));
+    *IS_UNMAPPED
 }
 
 /// Whether the kernel tells who owns a socket. If not, every loopback peer counts as the server's user.

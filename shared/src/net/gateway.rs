@@ -139,7 +139,6 @@ impl ClusterPortClient {
         Self { cluster, prefix: GATEWAY_PREFIX }
     }
 
-    /// Servers have the routes of trusted clients from [`FeatureLevel::TRUSTED_CLIENTS`] on.
     pub fn for_trusted_clients(cluster: PeerClient) -> Self {
         Self { cluster, prefix: TRUSTED_PREFIX }
     }

@@ -3,7 +3,7 @@
 use super::{
     address::is_loopback,
     cluster_identity::ClusterIdentity,
-    connection::can_identify_users,
+    connection::{can_identify_users, runs_as_unmapped_user},
     public_tls::PublicTls,
     token::{TokenKey, TokenKeys},
 };
@@ -37,7 +37,9 @@ impl Listening {
 
     /// Whether a port that is meant for the server's own user cannot tell the other users from it.
     pub fn admits_all_local_users(&self) -> bool {
-        (self.identity.is_none() || is_loopback(&self.bind)) && !can_identify_users()
+        let has_no_secret = self.identity.is_none();
+        ((has_no_secret || is_loopback(&self.bind)) && !can_identify_users())
+            || (has_no_secret && runs_as_unmapped_user())
     }
 
     /// Like [`Self::access`], but the summary also includes the `--s3-only` setting.

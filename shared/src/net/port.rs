@@ -1,8 +1,8 @@
 //! A server's listening ports: the public port for clients, and the cluster port for other servers.
 //!
 //! With a cluster secret, the cluster port binds to the same address as the public port and
-//! requires mutual TLS. Without one it binds to loopback, and accepts only the server's own user and
-//! root.
+//! requires mutual TLS. Without one it binds to loopback, and accepts only dulse, run by the
+//! server's own user or by root.
 
 use std::{io, net::SocketAddr};
 
@@ -21,6 +21,7 @@ use super::{
     metrics::RequestMetrics,
     origin::refuse_browsers,
     own_ports,
+    peer::LEVEL_HEADER,
     secure_transport::SecureTransport,
     server::{Answer, spawn_server},
     tasks::Tasks,
@@ -132,7 +133,8 @@ impl Port {
         );
     }
 
-    /// Like [`Self::serve`], for a cluster port. Without TLS, it rejects other users and web pages.
+    /// Like [`Self::serve`], for a cluster port. Without TLS, it rejects other users, web pages and
+    /// other programs.
     pub fn serve_cluster(
         self,
         routes: Router,
@@ -147,7 +149,10 @@ impl Port {
             )
         });
         if self.secure.is_none() {
-            router = router.layer(from_fn(refuse_browsers)).layer(from_fn(refuse_other_users));
+            router = router
+                .layer(from_fn(refuse_other_programs))
+                .layer(from_fn(refuse_browsers))
+                .layer(from_fn(refuse_other_users));
         }
         self.serve(router, metrics, clock, tasks);
     }
@@ -155,12 +160,23 @@ impl Port {
 
 async fn refuse_other_users(request: Request, next: Next) -> Result<Response, Problem> {
     let user = Connection::of(request.extensions()).and_then(Connection::user);
-    if matches!(user, Some(PeerUser::Own | PeerUser::Root)) {
+    if matches!(user, Some(PeerUser::Own | PeerUser::OwnOrUnmapped | PeerUser::Root)) {
         return Ok(next.run(request).await);
     }
     let message = "without a cluster secret, the cluster port accepts only the server's own user and \
                    root: use sudo, or give the servers and this command the same --cluster-secret-file";
     Err(Problem::new(Code::Untrusted, message))
+}
+
+/// Rejects a request that dulse has not sent. An application of the server's user may fetch any URL
+/// that a visitor names, but adds no header for them.
+async fn refuse_other_programs(request: Request, next: Next) -> Result<Response, Problem> {
+    if request.headers().contains_key(LEVEL_HEADER) {
+        return Ok(next.run(request).await);
+    }
+    let message = "this is a cluster port, which serves only dulse's own servers and commands: send \
+                   client requests to the public port";
+    Err(Problem::new(Code::Forbidden, message))
 }
 
 /// Listens on the first address of `host` that can be bound.

@@ -1,8 +1,7 @@
 //! Refuses untrusted clients, and counts them for the status, because many client libraries ignore a
 //! refused delete.
 //!
-//! At level 8, servers of the previous release forward requests without proof of their clients. So a
-//! request is then only counted.
+//! Only the first server that a request reaches counts it, because no other sees the client's socket.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -12,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     feature_level::caller_level,
-    trust::{CLIENT, Cause, UntrustedClient},
+    trust::{Cause, UntrustedClient},
 };
 use crate::{
     clock::BootTime,
@@ -26,17 +25,20 @@ const MAX_CLIENTS: usize = 256;
 /// The maximum number of clients in a report, which every heartbeat repeats.
 const MAX_REPORTED: usize = 16;
 
+/// The [`UntrustedRequest::alternative`] of a delete.
+pub const OTHER_WAYS_TO_DELETE: &str = "To delete, you can also send a master the token of its --admin-token-file, or run `dulse delete`";
+
 /// A request that needs a trusted client, and has none.
 pub struct UntrustedRequest<'a> {
     pub client: UntrustedClient,
     /// What the request does, as the subject of a sentence.
     pub action: &'a str,
+    /// A sentence that names another way to the same result.
+    pub alternative: Option<&'a str>,
     pub headers: &'a HeaderMap,
-    /// The cluster's feature level. `None` until a leader has confirmed it.
-    pub level: Option<FeatureLevel>,
 }
 
-/// The number of one client's requests that a server has refused, or would have.
+/// The number of one client's requests that a server has refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RefusalCount {
     pub client: UntrustedClient,
@@ -47,56 +49,24 @@ pub struct RefusalCount {
 #[derive(Debug, Default)]
 pub struct Refusals(Mutex<BTreeMap<UntrustedClient, (u64, BootTime)>>);
 
-/// Whether a cluster at this confirmed level serves the requests of untrusted clients, and only
-/// counts them.
-pub fn only_counts(level: Option<FeatureLevel>) -> bool {
-    level
-        .is_some_and(|level| (FeatureLevel::LOWEST..FeatureLevel::TRUSTED_CLIENTS).contains(&level))
-}
-
 impl Refusals {
-    /// Refuses a request, unless the cluster [only counts](only_counts) it.
-    pub fn admit(&self, request: &UntrustedRequest<'_>, now: BootTime) -> Result<(), Problem> {
-        if !only_counts(request.level) {
-            return Err(self.refuse(request, now));
-        }
-        self.count(request.client, now);
-        Ok(())
-    }
-
-    /// The error for a request. It is temporary if the request may prove to be permitted.
+    /// Counts a request, and returns its error.
     pub fn refuse(&self, request: &UntrustedRequest<'_>, now: BootTime) -> Problem {
-        let UntrustedRequest { client, action, headers, level } = *request;
-        if level < Some(FeatureLevel::TRUSTED_CLIENTS) || client.cause == Cause::Unproven {
-            let message = format!(
-                "{action} needs a trusted client, and the servers have yet to learn from the leading \
-                 master who is one; nothing was changed: try again, and see `dulse status`"
-            );
-            return Problem::new(Code::NotReady, message);
-        }
-        // dulse's own client goes on to the cluster port, and reports a failure.
-        let is_own_client =
-            caller_level(headers) >= FeatureLevel::TRUSTED_CLIENTS && !headers.contains_key(CLIENT);
-        if !is_own_client {
-            self.count(client, now);
-        }
-        let other_ways = if is_own_client {
-            ""
-        } else {
-            ". To delete, you can also send a master the token of its --admin-token-file, or run `dulse delete`"
-        };
-        let message = format!(
-            "{action} needs a trusted client, and {client} is not one; nothing was changed: \
-             {}{other_ways}",
+        let UntrustedRequest { client, action, alternative, headers } = *request;
+        let mut message = format!(
+            "{action} needs a trusted client, and {client} is not one; nothing was changed: {}",
             remedy(client.cause)
         );
+        // dulse's own client goes on to the cluster port, and reports a failure.
+        let is_own_client = caller_level(headers) >= FeatureLevel::LOWEST;
+        if !is_own_client && client.cause != Cause::Forwarded {
+            self.count(client, now);
+            message.extend(alternative.map(|sentence| format!(". {sentence}")));
+        }
         Problem::new(Code::Untrusted, message)
     }
 
-    pub fn count(&self, client: UntrustedClient, now: BootTime) {
-        if client.cause == Cause::Unproven {
-            return;
-        }
+    fn count(&self, client: UntrustedClient, now: BootTime) {
         let mut clients = self.0.lock();
         if clients.len() >= MAX_CLIENTS && !clients.contains_key(&client) {
             // The rarest client goes, so that a crowd of visitors does not displace an application.
@@ -122,9 +92,7 @@ impl Refusals {
 
 fn remedy(cause: Cause) -> &'static str {
     match cause {
-        Cause::Unlisted | Cause::OtherUser | Cause::Unproven => {
-            "add the address to the masters' --trusted-clients"
-        }
+        Cause::Unlisted | Cause::OtherUser => "add the address to the masters' --trusted-clients",
         Cause::Page => {
             "from an address in the masters' --trusted-clients, send no Origin, Referer or \
              Sec-Fetch-Site header and not a browser's User-Agent"
@@ -152,22 +120,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_confirmed_level_8_admits_an_untrusted_client() {
-        let outcome = |client, level: Option<u32>| {
+    fn a_forwarded_request_is_left_for_the_first_server_to_count() {
+        let counted = |client| {
             let refusals = Refusals::default();
             let now = BootTime::default();
             let headers = &HeaderMap::new();
-            let level = level.map(FeatureLevel);
-            let request = UntrustedRequest { client, action: "a delete", headers, level };
-            let code = refusals.admit(&request, now).err().map(|problem| problem.code);
-            (code, refusals.report(now).len())
+            let request =
+                UntrustedRequest { client, action: "a delete", alternative: None, headers };
+            assert_eq!(refusals.refuse(&request, now).code, Code::Untrusted);
+            refusals.report(now).len()
         };
-        assert_eq!(outcome(visitor(1), None), (Some(Code::NotReady), 0));
-        assert_eq!(outcome(visitor(1), Some(1)), (Some(Code::NotReady), 0));
-        assert_eq!(outcome(visitor(1), Some(8)), (None, 1));
-        assert_eq!(outcome(visitor(1), Some(9)), (Some(Code::Untrusted), 1));
-        assert_eq!(outcome(UntrustedClient::UNPROVEN, Some(8)), (None, 0));
-        assert_eq!(outcome(UntrustedClient::UNPROVEN, Some(9)), (Some(Code::NotReady), 0));
+        assert_eq!(counted(visitor(1)), 1);
+        assert_eq!(counted(UntrustedClient { cause: Cause::Forwarded, ..visitor(1) }), 0);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use std::{fmt, net::IpAddr, str::FromStr, sync::Arc};
 
-use http::{HeaderMap, HeaderName, HeaderValue, header, request::Parts};
+use http::{HeaderMap, HeaderName, header, request::Parts};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -20,9 +20,6 @@ use crate::wire::SUBMIT_QUERY;
 
 /// The header that counts how many times servers have forwarded a request.
 pub const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
-/// The header in which a forwarding server describes its client, as JSON. Anyone can send it, so it
-/// serves only messages and counts.
-pub(super) const CLIENT: HeaderName = HeaderName::from_static("dulse-client");
 /// The headers of a reverse proxy. `Via` is not among them, because some client libraries send it.
 pub const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
@@ -42,7 +39,7 @@ pub struct TrustedClients {
 /// A client that is not trusted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct UntrustedClient {
-    /// The address from which the first server received the request, if that is known.
+    /// The peer address of the request's connection. A request from this process has none.
     pub address: Option<IpAddr>,
     pub cause: Cause,
 }
@@ -59,20 +56,25 @@ pub enum Cause {
     Proxy,
     /// The request came from loopback, but names another host, as a proxy's request does.
     ForeignHost,
-    /// A server has passed the request on, and not said from whom.
+    /// Another server has passed the request on. Only that server knows the client.
     Forwarded,
-    /// The first server has trusted the client, but used a public port, as it must below level 9.
-    Unproven,
 }
 
 impl TrustedClients {
+    /// The list `none`.
+    pub fn nobody() -> Self {
+        Self { has_owner: false, networks: Arc::default() }
+    }
+
+    /// The listed addresses alone.
+    pub fn without_owner(&self) -> Self {
+        Self { has_owner: false, ..self.clone() }
+    }
+
     /// Fails unless the client of a request to a public port is trusted.
     pub fn check(&self, request: &Parts) -> Result<(), UntrustedClient> {
         let connection = Connection::of(&request.extensions);
         let headers = &request.headers;
-        if let Some(described) = UntrustedClient::described_in(headers) {
-            return Err(described);
-        }
         let address = connection.map(|connection| connection.peer.ip());
         let untrusted = |cause| UntrustedClient { address, cause };
         let connection = connection.ok_or(untrusted(Cause::Forwarded))?;
@@ -87,7 +89,7 @@ impl TrustedClients {
         }
         match self.has_owner.then(|| connection.user()).flatten() {
             Some(PeerUser::Own) => Ok(()),
-            Some(PeerUser::Root | PeerUser::Other) => Err(untrusted(Cause::OtherUser)),
+            Some(_) => Err(untrusted(Cause::OtherUser)),
             None => Err(untrusted(Cause::Unlisted)),
         }
     }
@@ -120,10 +122,7 @@ fn relay_of(connection: &Connection, headers: &HeaderMap) -> Option<Cause> {
         let advertised = connection.listener.advertised.as_deref();
         is_loopback(host) || advertised.is_some_and(|own| own.eq_ignore_ascii_case(host))
     };
-    if headers.contains_key(FORWARDED)
-        || headers.contains_key(CLIENT)
-        || headers.contains_key(SUBMIT_QUERY)
-    {
+    if headers.contains_key(FORWARDED) || headers.contains_key(SUBMIT_QUERY) {
         Some(Cause::Forwarded)
     } else if PROXY_HEADERS.iter().any(|name| headers.contains_key(*name)) {
         Some(Cause::Proxy)
@@ -152,7 +151,7 @@ impl FromStr for TrustedClients {
         let entries: Vec<&str> = entries.filter(|entry| !entry.is_empty()).collect();
         match entries[..] {
             [] => return Ok(Self::default()),
-            [NONE] => return Ok(Self { has_owner: false, networks: Arc::default() }),
+            [NONE] => return Ok(Self::nobody()),
             _ => {}
         }
         let networks = Networks::parse(entries.iter().copied().filter(|entry| *entry != OWNER))?;
@@ -183,30 +182,15 @@ impl From<TrustedClients> for String {
 }
 
 impl UntrustedClient {
-    /// A trusted client whose write is forwarded to a public port.
-    pub const UNPROVEN: Self = Self { address: None, cause: Cause::Unproven };
     /// The client of a request that this process makes itself.
     pub const UNKNOWN: Self = Self { address: None, cause: Cause::Forwarded };
-
-    /// Describes this client in a request that is forwarded to a public port.
-    pub fn describe_in(self, headers: &mut HeaderMap) {
-        // An address and a name always serialize, to visible ASCII.
-        let json = serde_json::to_vec(&self).unwrap_or_default();
-        if let Ok(value) = HeaderValue::from_bytes(&json) {
-            headers.insert(CLIENT, value);
-        }
-    }
-
-    fn described_in(headers: &HeaderMap) -> Option<Self> {
-        serde_json::from_slice(headers.get(CLIENT)?.as_bytes()).ok()
-    }
 }
 
 impl fmt::Display for UntrustedClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = self.address.map_or("an unknown address".to_owned(), |it| it.to_string());
         match self.cause {
-            Cause::Unlisted | Cause::Unproven => f.write_str(&address),
+            Cause::Unlisted => f.write_str(&address),
             Cause::OtherUser => write!(f, "another user at {address}"),
             Cause::Page => write!(f, "a web page at {address}"),
             Cause::Proxy | Cause::ForeignHost => write!(f, "a proxy at {address}"),
@@ -250,8 +234,6 @@ mod tests {
             (("x-forwarded-for", "127.0.0.1"), Some(Cause::Proxy)),
             (("x-real-ip", "127.0.0.1"), Some(Cause::Proxy)),
             (("dulse-forwarded", "0"), Some(Cause::Forwarded)),
-            (("dulse-client", "trusted"), Some(Cause::Forwarded)),
-            (("dulse-client", r#"{"cause":"unproven"}"#), Some(Cause::Unproven)),
             (("origin", "null"), Some(Cause::Page)),
             (("host", "files.example"), Some(Cause::ForeignHost)),
             (("host", "127.0.0.1@files.example"), Some(Cause::ForeignHost)),

@@ -1,6 +1,7 @@
 //! Asks Linux which user owns a TCP socket. `sock_diag(7)` describes the messages.
 
 use std::{
+    fs,
     io::{self, Read},
     net::{IpAddr, SocketAddr},
 };
@@ -17,6 +18,7 @@ const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 const IPPROTO_TCP: u8 = 6;
 const TCP_LISTEN: u8 = 10;
+const DEFAULT_OVERFLOW_UID: u32 = 65_534;
 
 /// The length of an `nlmsghdr` and an `inet_diag_req_v2`.
 const REQUEST_BYTES: u32 = 72;
@@ -30,6 +32,20 @@ const INODE_OFFSET: usize = 84;
 
 /// The netlink socket stays open, so that a lookup also works while file descriptors are exhausted.
 static NETLINK: Mutex<Option<Socket>> = Mutex::new(None);
+
+/// The uid that this process sees for all users that its user namespace does not map. `None` if it maps
+/// them all, as the initial namespace does. See `user_namespaces(7)`.
+pub(crate) fn unmapped_uid() -> Option<u32> {
+    let map = fs::read_to_string("/proc/self/uid_map").ok()?;
+    let lengths =
+        map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok());
+    if lengths.sum::<u64>() >= u32::MAX.into() {
+        return None;
+    }
+    // systemd's `ProcSubset=pid` hides this file.
+    let configured = fs::read_to_string("/proc/sys/kernel/overflowuid").ok();
+    Some(configured.and_then(|text| text.trim().parse().ok()).unwrap_or(DEFAULT_OVERFLOW_UID))
+}
 
 /// The uid that owns the TCP socket which is bound to `bound`, and connected to `peer`. `None` if no
 /// process of this network namespace has such a socket open.

@@ -54,6 +54,11 @@ pub(crate) fn socket_owner(_bound: SocketAddr, _peer: SocketAddr) -> io::Result<
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// macOS has no user namespaces.
+pub(crate) fn unmapped_uid() -> Option<u32> {
+    None
+}
+
 pub fn host_name() -> Option<String> {
     sysctl("kern.hostname")
 }

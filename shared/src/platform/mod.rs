@@ -27,7 +27,7 @@ pub use linux::*;
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 pub use linux_io::*;
 #[cfg(target_os = "linux")]
-pub(crate) use linux_sockets::socket_owner;
+pub(crate) use linux_sockets::{socket_owner, unmapped_uid};
 #[cfg(target_os = "macos")]
 pub use macos::*;
 #[cfg(any(not(target_os = "linux"), feature = "portable-io"))]

@@ -6,7 +6,7 @@ use crate::{
     id::VolumeId,
     net::trust::TrustedClients,
     protocol::{
-        access::AccessReport,
+        access::{AccessReport, Protections},
         corruption::CorruptReplica,
         disk_progress::DiskStatus,
         marks::{CommitReport, VolumeMark},
@@ -174,10 +174,16 @@ pub struct Orders {
     /// The master's applied Raft index. A server that joins, moves or is forgotten changes it, so
     /// the list of servers need not be fetched while it stays.
     pub applied_index: Option<u64>,
-    /// The leader's `--trusted-clients`. Releases up to 0.4.0 send `None`.
+    /// The leader's `--trusted-clients`. Other masters send `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trusted_clients: Option<TrustedClients>,
-    /// This master's `--keep-deleted`. It applies from [`FeatureLevel::UNDELETE`] on.
+    /// Whether `trusted_clients` is a default, which a server behind a proxy narrows.
+    pub is_trust_implicit: bool,
+    /// This master's `--trusted-uploads-only`. The leader's applies.
+    pub trusted_uploads_only: bool,
+    /// This master's own protections.
+    pub protections: Protections,
+    /// This master's `--keep-deleted`.
     pub keep_deleted_secs: u64,
 }
 

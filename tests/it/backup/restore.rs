@@ -16,7 +16,7 @@ use crate::{
     },
     copies::{LIMIT, copies},
     harness::{Role, Server, eventually},
-    http::get,
+    http::get_as_peer,
     masters::{Addresses, ready},
     needles::{Needles, body},
     s3_client::Caller,
@@ -50,7 +50,7 @@ fn instant_of(root: &Caller) -> usize {
 /// How many replicas of a volume hold a needle of the size of a full part.
 fn replicas_with_part(servers: &[Server], volume: &str) -> usize {
     let has_it = |server: &&Server| {
-        let listed = get(&format!(
+        let listed = get_as_peer(&format!(
             "http://{}/replica/needles?volume={volume}",
             server.volume_cluster_address()
         ))

@@ -93,7 +93,7 @@ impl Site {
     fn set_drain(&self, server: usize, stays: bool) {
         let url = format!("http://{}/admin/copies", self.master().master_cluster_address());
         let request = ChangeCopies::Drain { server: self.address(server), stays };
-        let headers = [("content-type", "application/json")];
+        let headers = [("content-type", "application/json"), crate::http::PEER];
         let answer = send(Method::POST, &url, &headers, serde_json::to_vec(&request).unwrap());
         assert_eq!(answer.status, 200, "{}", answer.text());
     }

@@ -45,7 +45,7 @@ impl Cluster {
         let lookup =
             format!("http://{}/lookup?volumeId=1&write=true", self.master.master_cluster_address());
         eventually("a fid of volume 1", LIMIT, || {
-            let found = http::get(&lookup).json();
+            let found = http::get_as_peer(&lookup).json();
             let query = format!("dataNode={}", found["locations"][0]["url"].as_str()?);
             try_assign(&self.master, &query).ok().filter(|at| at.fid.starts_with("1,"))
         })

@@ -62,7 +62,7 @@ fn lose_servers(pairs: fn(&Cluster) -> Vec<(usize, usize)>) {
     assert!(errors > 0);
     // A rebuild of the S3 catalog must not treat the volume as empty.
     let cluster_port = cluster.servers[survivor].volume_cluster_address();
-    http::get(&format!("http://{cluster_port}/replica/described?volume=1"))
+    http::get_as_peer(&format!("http://{cluster_port}/replica/described?volume=1"))
         .error(503, "volume_unavailable");
 }
 

@@ -188,7 +188,11 @@ fn a_server_that_is_reverted_with_its_memory_denies_no_file() {
     let master = Server::builder().role(Role::Master).start();
     let server = master.volume_server().start();
     let stored = Needles::default().put(&master, b"before the snapshot");
-    let me = get(&format!("http://{}/admin/identity", server.volume_cluster_address())).json();
+    let me = crate::http::get_as_peer(&format!(
+        "http://{}/admin/identity",
+        server.volume_cluster_address()
+    ))
+    .json();
 
     // The stopped process is the snapshot, and this is what its run went on to report.
     server.signal(Signal::STOP);

@@ -69,7 +69,7 @@ fn introduce(server: &Server, other: &Server, address: &str) {
     let neighbour = json!({"server": identity["server"], "url": url, "cluster_url": address});
     let request = json!({"cluster": identity["cluster"], "servers": [neighbour], "volumes": []});
     let route = format!("http://{}/replica/configure", server.volume_cluster_address());
-    let headers = [("content-type", "application/json")];
+    let headers = [("content-type", "application/json"), crate::http::PEER];
     let answer = send(Method::POST, &route, &headers, request.to_string().into_bytes());
     assert_eq!(answer.status, 200, "{}", answer.text());
 }

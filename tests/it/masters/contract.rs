@@ -132,7 +132,7 @@ fn callers_that_state_no_feature_level_are_refused() {
     let quorum = Quorum::start(1, &[]);
     for path in [protocol::ROWS, protocol::COMMIT, "/raft/vote", "/raft/append", "/raft/join"] {
         let url = format!("http://{}{path}", quorum.masters[0].master_cluster_address());
-        let response = send(Method::POST, &url, &[], b"[]".to_vec());
+        let response = send(Method::POST, &url, &[("dulse-feature-level", "1")], b"[]".to_vec());
         assert_eq!(response.status, 403, "{path}");
         assert!(response.text().contains("feature level"), "{}", response.text());
     }

@@ -36,7 +36,7 @@ fn a_link_neither_deletes_nor_replaces_its_file() {
 
 #[test]
 fn neither_a_visitor_nor_a_head_request_deletes_a_collection() {
-    let server = Server::builder().start();
+    let server = Server::builder().flag("--trusted-clients=127.0.0.1").start();
     let url = OWNER.submit(&server, "collection=uploads", "photo");
     let deletion = format!("{}/col/delete?collection=uploads", server.master_url());
     OWNERS_PROXY.send("GET", &deletion, "").error(403, "untrusted");

@@ -33,11 +33,13 @@ enum Access {
     /// Anyone but the page of another site.
     NotPages,
     Trusted,
+    /// Those whose address is in `--trusted-clients`.
+    Listed,
     /// Only those who send a token or a signature, as no client here does.
     Credentials,
 }
 
-use Access::{Anyone, Credentials, NotPages, Trusted};
+use Access::{Anyone, Credentials, Listed, NotPages, Trusted};
 
 /// A route, a target that it serves, its methods, and who may use them.
 ///
@@ -51,7 +53,7 @@ const MASTER: &[Row] = &[
     ("/dir/assign", "/dir/assign?cm=true", ALL, Trusted),
     ("/dir/lookup", "/dir/lookup?fileId=STORED&verbose=true", ALL, Anyone),
     ("/{fid}", "/STORED", ALL, Anyone),
-    ("/col/delete", "/col/delete?collection=absent", ADMINISTRATION, Trusted),
+    ("/col/delete", "/col/delete?collection=absent", ADMINISTRATION, Listed),
     ("/vol/grow", "/vol/grow?count=0", ADMINISTRATION, Trusted),
     ("/vol/vacuum", "/vol/vacuum?garbageThreshold=1", ADMINISTRATION, Trusted),
     ("/ui/actions", "", &["POST"], Credentials),
@@ -163,6 +165,7 @@ impl Site {
                     Anyone => true,
                     NotPages => client.headers != PAGE.headers,
                     Trusted => is_trusted,
+                    Listed => is_trusted && client.address == LISTED.address,
                     Credentials => false,
                 };
                 let fid = placeholder.map(|it| self.prepare(it));

@@ -2,7 +2,7 @@
 
 use super::{ADMIN_TOKEN, Files, LIMIT, OWNER, OWNERS_PROXY, fid_of};
 use crate::{
-    harness::{Role, Server, eventually},
+    harness::{Role, Server, eventually, free_port},
     http::get,
 };
 
@@ -13,6 +13,7 @@ fn only_a_trusted_client_gets_a_token() {
         .flag(files.flag("jwt-signing-key-file", "write"))
         .flag(files.flag("jwt-read-signing-key-file", "read"))
         .flag(files.flag("admin-token-file", ADMIN_TOKEN))
+        .flag("--trusted-clients=owner")
         .start();
     let master = server.master_url();
     let url = OWNER.submit(&server, "", "photo");
@@ -52,6 +53,36 @@ fn an_added_volume_server_without_the_read_key_gets_no_files() {
     for number in 0..8 {
         let url = OWNER.submit(&server, &format!("collection=c{number}"), "secret");
         assert_eq!(get(&url).status, 401, "{url}");
+    }
+}
+
+#[test]
+fn a_server_with_volumes_refuses_what_needs_a_key_that_only_its_master_has() {
+    let files = Files::new();
+    let keys =
+        [("jwt-read-signing-key-file", "GET", "POST"), ("jwt-signing-key-file", "POST", "GET")];
+    for (key, closed, open) in keys {
+        let (port, cluster_port) = (free_port(), free_port());
+        let master = || {
+            let ports = Server::builder().port("port", port).port("cluster-port", cluster_port);
+            ports.role(Role::Master).dir(files.0.path().join(key).with_extension("master"))
+        };
+        let mut keyless_master = master().start();
+        let keyless = keyless_master.volume_server().start();
+        let url = OWNER.submit(&keyless_master, "", "secret");
+        assert!(keyless_master.terminate().success());
+        let master = master().flag(files.flag(key, "key")).start();
+
+        eventually("the finding", LIMIT, || {
+            let health = get(&format!("{}/cluster/health", master.master_url())).text();
+            (health.contains("OTHER_ACCESS") && health.contains(key)).then_some(())
+        });
+        // The repeat of an upload changes nothing.
+        let send =
+            |method| OWNERS_PROXY.send(method, &url, if method == "GET" { "" } else { "secret" });
+        assert!(send(closed).error(503, "not_ready").contains(key));
+        eventually("the other requests", LIMIT, || (send(open).status < 300).then_some(()));
+        drop(keyless);
     }
 }
 

@@ -167,6 +167,7 @@ impl Reporter {
         if self.dropped.is_cancelled() {
             self.context.store.shared().clock_trust.forget(&self.master.to_string());
             self.context.store.shared().retention.forget(&self.master.to_string());
+            self.context.masters.access.forget(&self.master.to_string());
         } else if self.deltas.has_base() {
             self.context.tokens.draw_now().await;
             self.context.upkeep.run(&self.context.store, false).await;
@@ -260,10 +261,7 @@ impl Reporter {
             self.deltas.reset();
         }
         self.join(&response)?;
-        if orders.feature_level >= FeatureLevel::UNDELETE {
-            let period = Duration::from_secs(orders.keep_deleted_secs);
-            self.context.store.shared().retention.heard(self.master.to_string(), period);
-        }
+        self.adopt_policies(&orders);
         self.marks.add(std::mem::take(&mut orders.marks));
         // Store the feature level before volumes are admitted, because they may hold S3 needles
         // that it protects.
@@ -277,7 +275,6 @@ impl Reporter {
         remove_surplus(&self.context.replicator, &orders);
         let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
-            self.context.masters.trust(orders.trusted_clients.unwrap_or_default());
             self.context.redundancy.clear();
             self.context.numbers.note_received(response.acknowledged);
             *self.context.masters.applied_index.lock() = orders.applied_index;
@@ -290,6 +287,14 @@ impl Reporter {
             self.storing.run(&self.context.store, record).await;
         }
         Ok(pause)
+    }
+
+    /// Adopts the settings of a response that are kept only in memory.
+    fn adopt_policies(&self, orders: &Orders) {
+        let shared = self.context.store.shared();
+        let period = Duration::from_secs(orders.keep_deleted_secs);
+        shared.retention.heard(self.master.to_string(), period);
+        self.context.masters.access.heard(self.master.to_string(), orders);
     }
 
     /// Applies the response's orders for single volumes. If `is_ready`, the server becomes ready
@@ -325,6 +330,8 @@ impl Reporter {
         let store = &self.context.store;
         let introduction = self.context.introduction.clone();
         let Delta { since, volumes, gone, max_key } = delta;
+        let of_process = self.context.masters.process_warnings.lock().clone();
+        let of_access = Vec::from_iter(self.context.masters.access.warning());
         Heartbeat {
             server: store.server(),
             incarnation: introduction.incarnation,
@@ -346,8 +353,7 @@ impl Reporter {
             gone,
             foreign: store.foreign().all().into_iter().map(|foreign| foreign.volume).collect(),
             unserved: store.unserved(),
-            warnings: [self.context.masters.process_warnings.lock().clone(), warnings(store)]
-                .concat(),
+            warnings: [of_process, of_access, warnings(store)].concat(),
             max_key,
             stopping,
             traffic: self.context.traffic.total(),

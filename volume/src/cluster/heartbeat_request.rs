@@ -65,7 +65,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         follows_request_host: introduction.public_url.contains(HOST_PLACEHOLDER),
         catalog_position: StoredCatalogPosition::of(store).latest(),
         access: AccessReport {
-            refusals: context.masters.refusals.report(store.shared().clock.boot()),
+            refusals: context.masters.access.refusals.report(store.shared().clock.boot()),
             admits_all_local_users: context.admits_all_local_users,
         },
     }

@@ -14,11 +14,13 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    net::{address::ServerAddress, peer::PeerClient, refusals::Refusals, trust::TrustedClients},
+    net::{address::ServerAddress, peer::PeerClient},
     wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning, route},
 };
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use super::access::ClientAccess;
 
 use crate::store::Store;
 
@@ -43,11 +45,7 @@ pub struct Masters {
     pub(crate) is_own_opening: AtomicBool,
     /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
-    /// The leader's `--trusted-clients`. `None` until a leader has responded, and so has confirmed
-    /// the feature level.
-    pub(crate) trusted_clients: RwLock<Option<TrustedClients>>,
-    /// The refusals of untrusted clients, which heartbeats report.
-    pub(crate) refusals: Refusals,
+    pub access: ClientAccess,
 }
 
 /// The outcome of the last report to an address.
@@ -100,14 +98,12 @@ impl Masters {
             applied_index: Mutex::default(),
             is_own_opening: false.into(),
             process_warnings: Mutex::default(),
-            trusted_clients: RwLock::default(),
-            refusals: Refusals::default(),
+            access: ClientAccess::default(),
         }
     }
 
-    /// Adopts the leader's list of trusted clients. The leader's feature level must be in effect.
-    pub fn trust(&self, clients: TrustedClients) {
-        *self.trusted_clients.write() = Some(clients);
+    pub(crate) fn with_access(self, access: ClientAccess) -> Self {
+        Self { access, ..self }
     }
 
     /// Records that `master` acknowledged a report, and learns the masters that it lists.

@@ -3,6 +3,7 @@
 //!
 //! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their
 //!   responses cause.
+//! - `access`: what the masters say about clients.
 //! - `deltas`: the volumes that a master has yet to hear about.
 //! - `upkeep`: the disk work before a heartbeat. `disk_work`: keeps heartbeats from waiting for it.
 //! - `redundancy`: finds the volumes of a refused server whose records the cluster also has.
@@ -12,6 +13,7 @@
 //! - `warnings`: early signs of trouble that heartbeats include.
 //! - `admin`: the routes of the cluster port.
 
+pub(crate) mod access;
 pub mod admin;
 mod corruption;
 mod deltas;

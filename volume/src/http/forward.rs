@@ -17,9 +17,9 @@ use dulse_shared::{
         gateway::{Caller, ServerPorts},
         peer::{CallError, PeerError},
         public_url::{HOST_PLACEHOLDER, host_of, request_host},
-        trust::{FORWARDED, UntrustedClient},
+        trust::FORWARDED,
     },
-    wire::{Code, FeatureLevel, Neighbour, PeerLocation, PeerLookup, Problem},
+    wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::BodyExt;
@@ -35,7 +35,6 @@ use super::{
     query::Query,
     read_retry::await_failover,
     state::PublicPort,
-    trust,
 };
 use crate::config::ReadMode;
 
@@ -142,11 +141,7 @@ pub(super) async fn forward_write(
     // The timeout starts when the body is dropped, which happens once it is fully sent.
     let (sent, is_sent) = oneshot::channel::<()>();
     let body = Body::new(body.map_frame(move |frame| (frame, &sent).0));
-    let mut forwarded = forwarded(request, body);
-    if state.caller == Caller::Public {
-        trust::client_of(request).describe_in(forwarded.headers_mut());
-    }
-    let response = send(state, server, forwarded);
+    let response = send(state, server, forwarded(request, body));
     let deadline = async {
         drop(is_sent.await);
         // Keep waiting while the server is alive, because it ends the write itself if its volume
@@ -423,16 +418,11 @@ pub(super) async fn ask(
 async fn send(
     state: &PublicPort,
     server: &ServerPorts,
-    mut request: Request<Body>,
+    request: Request<Body>,
 ) -> Result<Response, PeerError> {
-    let level = state.settings.store.level().active();
     let cluster_ports = match state.caller {
         Caller::Gateway => Some(&state.gateway),
-        Caller::Trusted if level >= FeatureLevel::TRUSTED_CLIENTS => Some(&state.trusted),
-        Caller::Trusted => {
-            UntrustedClient::UNPROVEN.describe_in(request.headers_mut());
-            None
-        }
+        Caller::Trusted => Some(&state.trusted),
         Caller::Public => None,
     };
     match cluster_ports {

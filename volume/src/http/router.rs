@@ -124,6 +124,7 @@ async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Re
 
 fn check_public(state: &PublicPort, request: &mut Parts) -> Result<(), Problem> {
     refuse_master_route(state, request)?;
+    state.settings.masters.access.require_protections(request.method.is_safe())?;
     if link::attach(state, request)? { Ok(()) } else { check_token(state, request) }
 }
 
@@ -247,7 +248,9 @@ async fn change_at_primary(
             Ok(Some(server)) => {
                 let renewed = with_new_token(state, request);
                 let request = renewed.as_deref().unwrap_or(request);
-                return Box::pin(forward::forward_write(state, request, body, &server)).await;
+                let response =
+                    Box::pin(forward::forward_write(state, request, body, &server)).await?;
+                return Box::pin(trust::name_refused_client(state, request, response)).await;
             }
             Err(problem) => return refuse(request, body, problem).await,
         };

@@ -3,14 +3,18 @@
 //! A trusted client's write is served as [`Caller::Trusted`]. Any other upload may only create its
 //! needle, which the volume's writer checks. With a write key, the token decides instead.
 
-use axum::http::{Method, request::Parts};
+use axum::{
+    body::to_bytes,
+    http::{Method, StatusCode, request::Parts},
+    response::Response,
+};
 use dulse_shared::{
     net::{
         gateway::Caller,
-        refusals::{UntrustedRequest, only_counts},
+        refusals::{OTHER_WAYS_TO_DELETE, UntrustedRequest},
         trust::UntrustedClient,
     },
-    wire::{FeatureLevel, Problem},
+    wire::{Code, Problem, ProblemBody},
 };
 
 use super::{
@@ -19,36 +23,40 @@ use super::{
     state::PublicPort,
 };
 
+/// The maximum size of a primary's error.
+const MAX_ERROR_BYTES: usize = 64 << 10;
+
 /// Returns the client of a write that may only create a needle, or `None` if it may do anything.
 pub(super) fn decide(
     port: &PublicPort,
     request: &Parts,
 ) -> Result<Option<UntrustedClient>, Problem> {
-    let masters = &port.settings.masters;
-    let checked = masters.trusted_clients.read().as_ref().map(|trusted| trusted.check(request));
-    // Until a leader has sent the list, nobody is trusted, and a refusal is temporary.
-    let Err(client) = checked.unwrap_or(Err(UntrustedClient::UNPROVEN)) else { return Ok(None) };
-    let action = if request.method == Method::DELETE {
-        "deleting a file"
+    let access = &port.settings.masters.access;
+    let checked = access.with_trust(|it| (it.clients.check(request), it.is_needed_for_uploads));
+    let (client, is_needed_for_uploads) = match checked {
+        Some((Ok(()), _)) => return Ok(None),
+        Some((Err(client), is_needed_for_uploads)) => (Some(client), is_needed_for_uploads),
+        None => (None, true),
+    };
+    let (action, alternative) = if request.method == Method::DELETE {
+        ("deleting a file", Some(OTHER_WAYS_TO_DELETE))
     } else if Query::new(request.uri.query()).is_true("cm") {
         // Deleting a manifest deletes whatever it lists.
-        "storing a chunk manifest"
+        ("storing a chunk manifest", None)
+    } else if is_needed_for_uploads {
+        ("with --trusted-uploads-only, adding a file", None)
     } else {
-        return Ok(Some(client));
+        return Ok(client);
     };
     // A mistyped path gets its own error.
     NeedlePath::parse(&needle_path::decode(request.uri.path())?)?;
-    port.settings.store.level().active().require_lowest()?;
-    let level = confirmed_level(port);
-    let untrusted = UntrustedRequest { client, action, headers: &request.headers, level };
-    masters.refusals.admit(&untrusted, port.settings.clock.boot())?;
-    Ok(None)
-}
-
-/// The cluster's feature level, once a leader has sent it. The stored one may be lower.
-fn confirmed_level(port: &PublicPort) -> Option<FeatureLevel> {
-    let is_confirmed = port.settings.masters.trusted_clients.read().is_some();
-    is_confirmed.then(|| port.settings.store.level().active())
+    let Some(client) = client else {
+        let message = "this server has yet to learn from the leading master who may write; nothing was \
+                       changed: try again, and see `dulse status`";
+        return Err(Problem::new(Code::NotReady, message));
+    };
+    let untrusted = UntrustedRequest { client, action, alternative, headers: &request.headers };
+    Err(access.refusals.refuse(&untrusted, port.settings.clock.boot()))
 }
 
 /// Whether the uploads that `port` serves come from untrusted clients without a token.
@@ -56,27 +64,32 @@ pub(super) fn is_untrusted(port: &PublicPort) -> bool {
     port.caller == Caller::Public && port.settings.tokens.write.is_none()
 }
 
-/// Whether an upload may replace a needle.
-pub(super) fn may_replace(port: &PublicPort) -> bool {
-    !is_untrusted(port) || only_counts(confirmed_level(port))
-}
-
-/// Counts an overwrite that a later feature level would refuse.
-pub(super) fn count_overwrite(port: &PublicPort, request: &Parts) {
-    port.settings.masters.refusals.count(client_of(request), port.settings.clock.boot());
-}
-
 pub(super) fn refuse_overwrite(port: &PublicPort, request: &Parts) -> Problem {
     let untrusted = UntrustedRequest {
-        client: client_of(request),
+        client: request.extensions.get().copied().unwrap_or(UntrustedClient::UNKNOWN),
         action: "replacing a stored or deleted file",
+        alternative: Some(
+            "For a new file, assign a new fid: an unused one can expire after two days",
+        ),
         headers: &request.headers,
-        level: confirmed_level(port),
     };
-    port.settings.masters.refusals.refuse(&untrusted, port.settings.clock.boot())
+    port.settings.masters.access.refusals.refuse(&untrusted, port.settings.clock.boot())
 }
 
-/// The client of an untrusted write, as the first server saw it.
-pub(super) fn client_of(request: &Parts) -> UntrustedClient {
-    request.extensions.get().copied().unwrap_or(UntrustedClient::UNKNOWN)
+/// Passes on a primary's response to a forwarded write. If it refuses an untrusted client, this server
+/// refuses instead, because the primary does not know who that is.
+pub(super) async fn name_refused_client(
+    port: &PublicPort,
+    request: &Parts,
+    response: Response,
+) -> Result<Response, Problem> {
+    if !is_untrusted(port) || response.status() != StatusCode::FORBIDDEN {
+        return Ok(response);
+    }
+    let body = to_bytes(response.into_body(), MAX_ERROR_BYTES).await.unwrap_or_default();
+    Err(match serde_json::from_slice::<ProblemBody>(&body) {
+        Ok(refusal) if refusal.code == Code::Untrusted => refuse_overwrite(port, request),
+        Ok(refusal) => Problem::new(refusal.code, refusal.error),
+        Err(_) => Problem::new(Code::Forbidden, "the volume's primary has refused the write"),
+    })
 }

@@ -15,7 +15,7 @@ use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
     protocol::needle_restore::{self, RestoreMode},
-    wire::{Code, Condition, FeatureLevel, Problem, UploadResponse},
+    wire::{Code, Condition, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -112,9 +112,6 @@ async fn store(
     let may_compress = may_compress && !ahead.was_received();
     let metrics = Some(state.upload_metrics.clone());
     let put = Put { mode, may_compress, metrics, abandoned: None };
-    let is_untrusted_overwrite = matches!(mode, PutMode::Upload { .. })
-        && trust::is_untrusted(state)
-        && volume.published().has_key(path.fid.key);
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         let data = needle.data.clone();
         put.store(&volume, needle).await.map_err(|error| (error, Some(data)))
@@ -124,12 +121,7 @@ async fn store(
     match outcome
         .map_err(|(error, data)| failed(put_problem(state, request, path.fid, &error), data))?
     {
-        PutOutcome::Stored => {
-            if is_untrusted_overwrite {
-                trust::count_overwrite(state, request);
-            }
-            Ok(stored(upload, file_len)?)
-        }
+        PutOutcome::Stored => Ok(stored(upload, file_len)?),
         PutOutcome::Unchanged => Ok(unchanged(&upload)),
     }
 }
@@ -237,7 +229,7 @@ fn target<'a>(
         state.caller != Caller::Gateway && is_within_margin(&volume, arriving::bytes_for(store, id))
     };
     if options.restore.is_some() {
-        check_coding_allows_restore(state, &volume)?;
+        check_coding_allows_restore(&volume)?;
     }
     let is_restorable = || options.restore.is_some() && volume.condition() == Condition::Full;
     let check_arrivals = || {
@@ -258,14 +250,10 @@ fn target<'a>(
     Ok((path, volume, options))
 }
 
-fn check_coding_allows_restore(state: &PublicPort, volume: &Volume) -> Result<(), Problem> {
+fn check_coding_allows_restore(volume: &Volume) -> Result<(), Problem> {
     let config = volume.config();
     let Some(coding) = &config.coding else { return Ok(()) };
     let id = volume.id();
-    if state.settings.store.level().active() < FeatureLevel::UNDELETE {
-        let text = format!("volume {id} is erasure-coded: run `dulse cluster finalize-upgrade`");
-        return Err(Problem::new(Code::Forbidden, text));
-    }
     if is_converting(&config) {
         let text = format!("volume {id} is {}", coding.stage.words());
         return Err(Problem::new(Code::NotReady, text));
@@ -318,7 +306,7 @@ impl Options {
     ) -> Result<PutMode, Problem> {
         let Some(restore) = self.restore else {
             let is_time_given = self.ts.is_some();
-            return Ok(if link::of(request).is_none() && trust::may_replace(state) {
+            return Ok(if link::of(request).is_none() && !trust::is_untrusted(state) {
                 PutMode::Upload { is_time_given }
             } else {
                 PutMode::Create { is_time_given }

@@ -1,16 +1,13 @@
 //! `dulse cluster finalize-upgrade`: raises the cluster's feature level.
 
-use dulse_client::{admin::cluster_health, error::ClientError, files::client::Client};
-use dulse_shared::wire::{FeatureLevel, FinalizedUpgrade, FindingCode};
+use dulse_client::{error::ClientError, files::client::Client};
+use dulse_shared::wire::{FeatureLevel, FinalizedUpgrade};
 
 use super::{Outcome, say};
 
 /// Finalizes the upgrade and prints the resulting level. It is incomplete below this program's level,
 /// which a leader of an earlier release does not know.
 pub async fn finalize_upgrade(client: &Client, json: bool) -> Result<Outcome, ClientError> {
-    // The status is only advice here, so the upgrade does not depend on it.
-    let notices =
-        cluster_health::fetch(client).await.map(|report| report.notices).unwrap_or_default();
     let finalized = client.finalize_upgrade().await?;
     let FinalizedUpgrade { previous_level, feature_level } = finalized;
     let is_complete = feature_level >= FeatureLevel::HIGHEST;
@@ -20,12 +17,6 @@ pub async fn finalize_upgrade(client: &Client, json: bool) -> Result<Outcome, Cl
         say::data(&format!("raised the feature level from {previous_level} to {feature_level}"))?;
     } else if is_complete {
         say::data(&format!("the cluster is already at feature level {feature_level}"))?;
-    }
-    if previous_level != feature_level {
-        for notice in notices.iter().filter(|it| it.code == FindingCode::UntrustedClients.as_str())
-        {
-            eprintln!("warning: {}", notice.sentence);
-        }
     }
     if !is_complete {
         eprintln!(

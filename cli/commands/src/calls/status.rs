@@ -29,7 +29,7 @@ use super::{
 
 /// Prints the cluster's health, leader and machines.
 pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
-    let cluster = cluster_health::fetch(client).await?;
+    let cluster = cluster_health::fetch_with_addresses(client).await?;
     if json {
         say::json(&status_json(&cluster))?;
     } else {
@@ -49,7 +49,9 @@ fn status_json(report: &HealthReport) -> Value {
 
 /// Like [`status`], with a row for each master, volume server and gateway instead of each machine.
 pub async fn verbose_status(client: &Client) -> Result<Outcome, ClientError> {
-    say::data(render(&cluster_health::fetch(client).await?, add_processes).trim_end())?;
+    say::data(
+        render(&cluster_health::fetch_with_addresses(client).await?, add_processes).trim_end(),
+    )?;
     Ok(Outcome::Done)
 }
 

@@ -6,6 +6,7 @@ use clap::{
     Args,
     builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
 };
+use dulse_master::MasterOptions;
 use dulse_shared::{
     id::ReplicaPlacement,
     net::{
@@ -202,15 +203,22 @@ pub struct ClusterArgs {
     pub peers: Vec<ServerAddress>,
     /// Comma-separated clients that may change and delete files by fid, the same on every master: IP
     /// addresses, CIDR blocks, none, or owner, which is the server's own user while it listens only on
-    /// loopback.
+    /// loopback [default: none with an admin token, or with --public-url and no signing key; else owner].
+    #[arg(long, value_name = "LIST", env = "DULSE_TRUSTED_CLIENTS", value_delimiter = ',')]
+    trusted_clients: Vec<String>,
+    /// Let only trusted clients, and holders of a token, add files by fid; the same on every master.
     #[arg(
         long,
-        value_name = "LIST",
-        env = "DULSE_TRUSTED_CLIENTS",
-        default_value = "owner",
-        value_delimiter = ','
+        value_name = "BOOL",
+        env = "DULSE_TRUSTED_UPLOADS_ONLY",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        default_value = "false",
+        value_parser = clap::builder::BoolishValueParser::new(),
+        action = clap::ArgAction::Set
     )]
-    trusted_clients: Vec<String>,
+    pub(crate) trusted_uploads_only: bool,
     #[command(flatten)]
     pub coding: CodingArgs,
     #[command(flatten)]
@@ -220,7 +228,21 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    pub(crate) fn trusted_clients(&self) -> Result<TrustedClients, Exit> {
+    /// Whether `--trusted-clients` is absent or empty.
+    pub(crate) fn is_trust_implicit(&self) -> bool {
+        self.trusted_clients.iter().all(|entry| entry.trim().is_empty())
+    }
+
+    /// The value of `--trusted-clients`, or its default. A proxy that runs as the server's user would
+    /// pass the trust of `owner` on to its visitors, and an admin token makes that trust unnecessary.
+    pub(crate) fn trusted_clients(
+        &self,
+        options: &MasterOptions,
+        is_behind_proxy: bool,
+    ) -> Result<TrustedClients, Exit> {
+        if self.is_trust_implicit() && (options.admin_key.is_some() || is_behind_proxy) {
+            return Ok(TrustedClients::nobody());
+        }
         let parsed = self.trusted_clients.join(",").parse();
         parsed.map_err(|error| Exit::Usage(format!("--trusted-clients: {error}")))
     }

@@ -127,8 +127,8 @@ fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Ex
 pub(super) fn warn_of_open_writes(at: &Listening, fid_api: FidApiArgs) {
     if !fid_api.s3_only && at.tokens.write.is_none() && !is_loopback(&at.bind) {
         tracing::warn!(
-            "anyone who reaches {} can store new files: pass --s3-only or \
-             --jwt-signing-key-file, or restrict network access",
+            "anyone who reaches {} can store new files: pass --s3-only, \
+             --jwt-signing-key-file or the masters' --trusted-uploads-only, or restrict network access",
             at.bind
         );
     }

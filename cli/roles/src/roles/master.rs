@@ -31,13 +31,15 @@ pub fn run_master(args: MasterArgs) -> Result<(), Exit> {
     };
     let cluster_port = cluster_port(args.cluster_port, args.port, "master")?;
     let listening = listening::for_master(&args.cluster.peers, args.port, &args.listen)?;
-    listening::warn_of_open_writes(&listening, args.fid_api);
+    if !args.cluster.trusted_uploads_only {
+        listening::warn_of_open_writes(&listening, args.fid_api);
+    }
     mounts::await_disks(std::slice::from_ref(&dir));
     minio::refuse(std::slice::from_ref(&dir))?;
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
     let options = master_options(&args.cluster, args.fid_api)?;
-    let trusted = args.cluster.trusted_clients()?;
+    let trusted = args.cluster.trusted_clients(&options, false)?;
     let config = master_config(dir, &address, &listening, &args.cluster, options, trusted);
     lifetime::run(listening.tls.clone(), None, async |tasks| start(config, &listening, tasks).await)
 }
@@ -102,6 +104,8 @@ pub(super) fn master_options(
     let mut options = args.coding.apply(args.raft.options());
     options.admin_key = args.admin_token.key()?;
     options.s3_only = fid_api.s3_only;
+    options.trusted_uploads_only = args.trusted_uploads_only;
+    options.is_trust_implicit = args.is_trust_implicit();
     options.keep_deleted = args.keep_deleted;
     options.is_replication_implicit = args.default_replication.is_none();
     Ok(options)

@@ -42,7 +42,7 @@ pub fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let paths: Vec<_> = dirs.iter().map(|dir| dir.path.clone()).collect();
     mounts::await_disks(&paths);
     minio::refuse(&paths)?;
-    let options = volume_options(args.fid_api, &args.store)?;
+    let options = volume_options(args.fid_api, &args.store, &listening)?;
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
     let config = volume_config(dirs, &address, masters, &listening, args.store, options);
@@ -125,9 +125,16 @@ pub(super) fn volume_config(
     }
 }
 
-pub(super) fn volume_options(fid_api: FidApiArgs, args: &StoreArgs) -> Result<VolumeOptions, Exit> {
+pub(super) fn volume_options(
+    fid_api: FidApiArgs,
+    args: &StoreArgs,
+    listening: &Listening,
+) -> Result<VolumeOptions, Exit> {
     let mut options = VolumeOptions::default();
     options.s3_only = fid_api.s3_only;
+    // With a signing key, an application needs the trust of `owner` to get its tokens.
+    let has_key = listening.tokens.write.is_some() || listening.tokens.read.is_some();
+    options.distrusts_owner = args.public_url.is_some() && !has_key;
     options.is_compression_off = !args.compression;
     if let Some(token) = args.changes_token.read()? {
         options.enable_change_feed(&token);

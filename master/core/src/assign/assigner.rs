@@ -154,7 +154,9 @@ impl Assigner {
             (volume, place) = beside.unwrap_or((volume, place));
         }
         self.record_creation(volume).await?;
-        let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
+        let skipped = request.skipped_keys.min(MAX_GRANT.saturating_sub(request.count));
+        let first = self.keys.take(skipped + request.count).await?;
+        let key = NeedleKey::new(first.saturating_add(skipped)).ok_or_else(|| {
             Problem::new(
                 Code::Internal,
                 "internal error: cannot assign a fid because the invalid needle key 0 was \

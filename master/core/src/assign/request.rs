@@ -10,6 +10,9 @@ use crate::{control::growth::GrowthOptions, placement::LocationFilter, volume_la
 pub struct AssignRequest {
     /// The number of fids, from 1 to [`dulse_master_raft::key_range::MAX_GRANT`].
     pub count: u64,
+    /// How many keys to leave unused before the first fid, so that no stranger can predict it.
+    #[serde(default)]
+    pub(crate) skipped_keys: u64,
     pub key: LayoutKey,
     /// Whether the client left the replication to the default. The leader then chooses it, because
     /// a follower that has just started may not have applied the recorded default yet.

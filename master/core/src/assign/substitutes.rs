@@ -115,6 +115,7 @@ mod tests {
                 Provisioner::new(cluster.clone(), PeerClient::new(None), Tasks::new());
             let request = AssignRequest {
                 count: 1,
+                skipped_keys: 0,
                 key,
                 follows_default: false,
                 location: LocationFilter::default(),

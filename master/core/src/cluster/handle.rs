@@ -289,23 +289,10 @@ impl Cluster {
         }
     }
 
-    /// The feature level, unless this master has not heard from a leader since its start.
-    pub(crate) fn confirmed_level(&self) -> Option<FeatureLevel> {
-        let has_known_leader = &self.access.has_known_leader;
-        let level = self.feature_level();
-        if self.log.leads() || self.log.leadership().leader.is_some() {
-            has_known_leader.store(true, Ordering::Relaxed);
-        }
-        // The level never decreases.
-        (level >= FeatureLevel::TRUSTED_CLIENTS || has_known_leader.load(Ordering::Relaxed))
-            .then_some(level)
-    }
-
     /// Does the periodic work: declares silent servers dead, and runs deferred rebuilds of the
     /// layouts. A death rebuilds them whatever the budget.
     pub fn tick(&self) {
         self.observe_leader();
-        self.confirmed_level();
         self.observe_peers();
         let mut topology = self.topology.lock();
         self.follow_desired(&mut topology);

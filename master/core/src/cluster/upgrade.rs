@@ -177,8 +177,9 @@ pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let highest = FeatureLevel::HIGHEST;
     (FeatureLevel::LOWEST..highest).contains(&level).then(|| {
         let sentence = format!(
-            "the cluster is at feature level {level} of {highest}, so you can still roll back, and anyone \
-             who has a file's link can still delete it: once all servers and gateways run this version, run `dulse cluster finalize-upgrade`, which is final"
+            "the cluster is at feature level {level} of {highest}, so you can still roll back, and a \
+             vacuum opens deleted fids to strangers' uploads: once all servers and gateways run this \
+             version, run `dulse cluster finalize-upgrade`, which is final"
         );
         Finding::new(FindingCode::UpgradeNotFinalized, sentence)
     })

@@ -79,13 +79,6 @@ pub(super) fn admit(
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
 }
 
-/// Whether the roster has a token for the sender of a heartbeat, which the sender does not present.
-pub(crate) fn lacks_token(cluster: &Cluster, heartbeat: &Heartbeat, facts: &ServerFacts) -> bool {
-    let desired = cluster.log.desired();
-    let token = desired.roster.servers.get(&heartbeat.server).and_then(|known| known.token);
-    token.is_some_and(|token| !facts.tokens.contains(&token))
-}
-
 /// Why a data directory is not the one in service for its server id, if it is not. It must have the
 /// roster's token. Unless it `needs_token`, the roster's address is enough, because marks then decide
 /// for each replica. Without that rule, the first mark would certify outdated files.

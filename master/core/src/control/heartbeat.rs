@@ -107,9 +107,12 @@ pub(crate) async fn receive(
     };
     let answer = build_response(cluster, cluster_id, server, is_leader, received, foreign);
     let mut response = HeartbeatResponse { answer, orders: orders_for(cluster, server) };
-    response.orders.trusted_clients = is_leader.then(|| cluster.access.trusted_clients().clone());
-    response.orders.keep_deleted_secs =
-        cluster.access.keep_deleted.get().map_or(0, |period| period.as_secs());
+    let access = cluster.access.settings();
+    response.orders.trusted_clients = is_leader.then(|| access.trusted_clients.clone());
+    response.orders.is_trust_implicit = access.is_trust_implicit;
+    response.orders.trusted_uploads_only = access.trusted_uploads_only;
+    response.orders.protections = access.protections;
+    response.orders.keep_deleted_secs = access.keep_deleted.as_secs();
     add_volume_orders(cluster, server, is_full, &mut response);
     Ok(response)
 }

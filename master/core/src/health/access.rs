@@ -3,9 +3,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use dulse_master_raft::finding::Finding;
 use dulse_shared::{
     net::{
-        refusals::{RefusalCount, only_counts},
+        refusals::RefusalCount,
         trust::{Cause, TrustedClients, UntrustedClient},
     },
     plural::{counted, listed},
@@ -24,27 +25,34 @@ pub(super) fn examine(report: &mut Report, cluster: &Cluster) {
     let trusted = cluster.access.trusted_clients();
     let reports = access_reports(cluster);
     let refusals = reports.iter().flat_map(|(_, report)| &report.refusals);
-    let is_counted_only = only_counts(Some(cluster.feature_level()));
-    if let Some(sentence) = describe_refusals(refusals, trusted, is_counted_only) {
-        report.find(FindingCode::UntrustedClients, sentence);
+    let refused = refused_clients(refusals, trusted);
+    if !refused.is_empty() {
+        let name = |(client, count): &(_, u64)| format!("{client} ({})", counted(count, "request"));
+        let named = listed(&refused.iter().map(name).collect::<Vec<_>>(), MAX_NAMED, ", ");
+        let unnamed = format!("{}, which `dulse status` names", counted(refused.len(), "client"));
+        report.add(refusals_notice(&unnamed));
+        report.private_notices.push(refusals_notice(&named));
     }
 
     let open = reports.iter().filter(|(_, report)| report.admits_all_local_users);
     let open: Vec<&String> = open.map(|(server, _)| server).collect();
     if !open.is_empty() {
         let sentence = format!(
-            "{} cannot ask the system for a connection's user, so every local user counts as the \
-             server's own: on Linux, allow AF_NETLINK in the unit's RestrictAddressFamilies",
+            "{} cannot tell its own user from others, so local users have full access: on Linux, \
+             allow AF_NETLINK in the unit's RestrictAddressFamilies, and in a user namespace, do not \
+             run it as nobody",
             listed(&open, MAX_NAMED, ", ")
         );
         report.find(FindingCode::LocalUsersTrusted, sentence);
     }
 
     for (address, probe) in cluster.masters.others.lock().iter() {
-        if probe.trusted_clients.as_ref().is_some_and(|other| other != trusted) {
+        let trusted_uploads_only = cluster.access.settings().trusted_uploads_only;
+        if (&probe.trusted_clients, probe.trusted_uploads_only) != (trusted, trusted_uploads_only) {
             let sentence = format!(
-                "master {address} has other --trusted-clients than this master, so a change of leader \
-                 changes who may delete files: give all masters the same list"
+                "master {address} has other --trusted-clients or --trusted-uploads-only than this \
+                 master, so a change of leader changes who may add or delete files: give all masters \
+                 the same flags"
             );
             report.find(FindingCode::DefaultsDiffer, sentence);
         }
@@ -65,20 +73,17 @@ fn access_reports(cluster: &Cluster) -> Vec<(String, AccessReport)> {
     reports
 }
 
-fn describe_refusals<'a>(
+/// The refused clients with their numbers of requests, the most frequent first.
+fn refused_clients<'a>(
     refusals: impl Iterator<Item = &'a RefusalCount>,
     trusted: &TrustedClients,
-    is_counted_only: bool,
-) -> Option<String> {
+) -> Vec<(UntrustedClient, u64)> {
     let is_listed_now = |client: UntrustedClient| {
         matches!(client.cause, Cause::Unlisted | Cause::OtherUser)
             && client.address.is_some_and(|address| trusted.lists(address))
     };
     let mut counts = BTreeMap::<UntrustedClient, u64>::new();
-    // A server of the previous release does not say for whom it forwards, and must not be listed.
-    let is_old_server =
-        |client: UntrustedClient| is_counted_only && client.cause == Cause::Forwarded;
-    for refusal in refusals.filter(|it| !is_listed_now(it.client) && !is_old_server(it.client)) {
+    for refusal in refusals.filter(|it| !is_listed_now(it.client)) {
         let mut client = refusal.client;
         if client.cause == Cause::ForeignHost {
             // Both causes are described alike.
@@ -86,18 +91,16 @@ fn describe_refusals<'a>(
         }
         *counts.entry(client).or_default() += refusal.count;
     }
-    if counts.is_empty() {
-        return None;
-    }
     let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|(_, count)| Reverse(*count));
-    let name = |(client, count): &(_, u64)| format!("{client} ({})", counted(count, "request"));
-    let clients = listed(&counts.iter().map(name).collect::<Vec<_>>(), MAX_NAMED, ", ");
-    let fate =
-        if is_counted_only { "are refused once the upgrade is finalized" } else { "are refused" };
-    Some(format!(
-        "requests that need a trusted client, such as deletes, {fate}. They came from {clients}: if one \
-         is your application, give it the admin token, or unless it is a proxy or a page, add its \
+    counts
+}
+
+fn refusals_notice(clients: &str) -> Finding {
+    let sentence = format!(
+        "requests that need a trusted client, such as deletes, are refused. They came from {clients}: if \
+         one is your application, give it the admin token, or unless it is a proxy or a page, add its \
          address to the masters' --trusted-clients"
-    ))
+    );
+    Finding::new(FindingCode::UntrustedClients, sentence)
 }

@@ -34,6 +34,9 @@ pub struct Assessment {
     pub health: Health,
     /// Findings that operators should see, but that do not affect the verdict.
     pub notices: Vec<Finding>,
+    /// The notices with clients' addresses. For a trusted client, each replaces the one with its code.
+    #[serde(default)]
+    pub(crate) private_notices: Vec<Finding>,
     pub tolerance: Tolerance,
     /// The status of erasure coding, with its list of volumes left empty.
     pub erasure_coding: CodingStatus,
@@ -128,6 +131,7 @@ fn assess_once(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
     Assessment {
         health: Health::of(report.findings, redundancy),
         notices: report.notices,
+        private_notices: report.private_notices,
         tolerance: if has_leader { tolerance } else { tolerance.unknown() },
         erasure_coding: coding_summary(erasure_coding, tolerated_masters, has_leader),
         s3,

@@ -82,6 +82,7 @@ fn state_of(verdict: Verdict, findings: &[Finding]) -> HealthState {
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
     pub(super) notices: Vec<Finding>,
+    pub(super) private_notices: Vec<Finding>,
     /// The figures of the pending copies. A finding about a blocked copy removes their time left.
     pub(super) pending: PendingCopies,
 }

@@ -48,6 +48,7 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
     let for_trusted_clients = Router::new()
         .route("/dir/assign", any(super::assign::assign))
         .route("/dir/lookup", any(lookup::lookup))
+        .route("/cluster/health", get(super::health::cluster_health))
         .route("/{fid}", delete(fid_writes::relay).put(fid_writes::relay));
     let heartbeats = Router::new()
         .route(dulse_shared::protocol::heartbeat::ROUTE, post(heartbeat))
@@ -102,7 +103,8 @@ async fn process(State(state): State<HttpState>) -> Json<MasterProbe> {
     Json(MasterProbe {
         process: cluster.masters.own(),
         access: cluster.access.report(cluster.clock.boot()),
-        trusted_clients: Some(cluster.access.trusted_clients().clone()),
+        trusted_clients: cluster.access.trusted_clients().clone(),
+        trusted_uploads_only: cluster.access.settings().trusted_uploads_only,
     })
 }
 

@@ -7,7 +7,7 @@ use axum::{
     body::{Body, to_bytes},
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
-    response::{IntoResponse, Response},
+    response::Response,
 };
 use bytes::Bytes;
 use dulse_shared::{
@@ -15,10 +15,10 @@ use dulse_shared::{
     net::{
         gateway::{Caller, ClusterPortClient, ServerPorts},
         peer::PeerError,
-        token::{Claim, bearer_in},
-        trust::UntrustedClient,
+        refusals::OTHER_WAYS_TO_DELETE,
+        token::bearer_in,
     },
-    wire::{Code, FeatureLevel, PeerLocation, Problem, ProblemBody, UploadResponse},
+    wire::{Code, PeerLocation, Problem, ProblemBody, UploadResponse},
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -57,7 +57,7 @@ pub(super) async fn relay_or_redirect(State(state): State<HttpState>, request: R
         Some(_) => "the admin token is wrong, so deleting a file",
         None => "this master has no --admin-token-file, so deleting a file",
     };
-    state.require_trust(&head, action)?;
+    state.require_trust_or(&head, action, OTHER_WAYS_TO_DELETE)?;
     relay(State(state), Request::from_parts(head, body)).await
 }
 
@@ -168,17 +168,7 @@ impl FidWrite {
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
         let server = ServerPorts { public: server.public.url, cluster: server.cluster_url };
-        if state.cluster.feature_level() >= FeatureLevel::TRUSTED_CLIENTS {
-            let client = ClusterPortClient::for_trusted_clients(state.peers.clone());
-            return client.send(&server, request).await;
-        }
-        // A server of the previous release has only its public port for this.
-        let claim = Claim { may_list: true, ..self.fid.into() };
-        let now_secs = state.cluster.clock.wall_secs();
-        let token = state.tokens.write.as_ref().and_then(|key| key.header(claim, now_secs));
-        request.headers_mut().extend(token);
-        UntrustedClient::UNPROVEN.describe_in(request.headers_mut());
-        Ok(state.relay.http.forward(&server.public, request).await?.into_response())
+        ClusterPortClient::for_trusted_clients(state.peers.clone()).send(&server, request).await
     }
 }
 

@@ -1,6 +1,10 @@
 //! `/healthz`, `/readyz`, `/cluster/health` and `/metrics`: the routes for monitoring.
 
-use axum::{extract::State, http::HeaderMap, response::Response};
+use axum::{
+    extract::State,
+    http::{HeaderValue, header, request::Parts},
+    response::Response,
+};
 use dulse_shared::wire::{Code, Problem};
 use serde_json::json;
 
@@ -42,11 +46,17 @@ pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Re
 pub(super) async fn cluster_health(
     State(state): State<HttpState>,
     params: Params,
-    headers: HeaderMap,
+    request: Parts,
 ) -> Reply {
     let mut view = health_view(&state).await;
-    adapt_to_client(&mut view.information.servers, &headers);
-    params.reply(&view)
+    adapt_to_client(&mut view.information.servers, &request.headers);
+    if !state.is_trusted(&request) {
+        return params.reply(&view);
+    }
+    view.information.show_private_notices();
+    let mut response = params.reply(&view)?;
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("private"));
+    Ok(response)
 }
 
 /// Serves `/cluster/erasure-coding`: the coded volumes and their shards, as this master sees them.

@@ -3,21 +3,20 @@
 use axum::{Json, extract::State, http::HeaderMap};
 use dulse_shared::{
     net::{
-        feature_level::{caller_level, fetch_levels},
+        feature_level::caller_level,
         public_url::{HOST_PLACEHOLDER, with_host},
     },
     protocol::{
         heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
         json_request::JsonRequest,
     },
-    wire::{Code, FeatureLevel, FindingCode, Problem},
+    wire::{Code, FindingCode, Problem},
 };
 
 use super::{render::JsonReply, state::HttpState};
 use crate::{
     cluster::rollback,
     control::{
-        enrollment::lacks_token,
         heartbeat::{self, HeartbeatSender},
         reachability,
     },
@@ -38,12 +37,14 @@ pub(super) async fn heartbeat(
 async fn respond(
     state: &HttpState,
     headers: &HeaderMap,
-    HeartbeatRequest { report: mut heartbeat, mut facts }: HeartbeatRequest,
+    HeartbeatRequest { report: mut heartbeat, facts }: HeartbeatRequest,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
     if facts.follows_request_host {
         heartbeat.public_url = with_host(&heartbeat.public_url, HOST_PLACEHOLDER);
     }
-    if !heartbeat.access.is_empty() && heartbeat.access != state.access {
+    let is_reported =
+        heartbeat.warnings.iter().any(|it| it.code == FindingCode::OtherAccess.as_str());
+    if !heartbeat.access.is_empty() && heartbeat.access != state.access && !is_reported {
         let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
                         clients may be rejected or admitted without a token, and an empty server \
                         gets no volumes: use the same settings on all servers";
@@ -56,15 +57,6 @@ async fn respond(
     }
     let level = state.cluster.feature_level();
     level.admit(&witness, caller_level(headers))?;
-    // The previous release does not report this fact.
-    if caller_level(headers) <= FeatureLevel::LOWEST
-        && lacks_token(&state.cluster, &heartbeat, &facts)
-    {
-        let levels = fetch_levels(&state.peers, &heartbeat.cluster_url).await.map_err(|error| {
-            Problem::new(Code::NotReady, format!("cannot read the level of {witness}: {error}"))
-        })?;
-        facts.predates_marks = levels.active < FeatureLevel::MARKS;
-    }
     // Do this before the server's volumes can be picked, so that no assignment reuses a key that
     // they hold.
     state.assigner.keys.keep_above(heartbeat.max_key);

@@ -147,6 +147,7 @@ impl Params {
         let data_bytes = self.parsed("dataSize")?.unwrap_or(0);
         Ok(AssignRequest {
             count: self.count()?,
+            skipped_keys: 0,
             key: self.layout_key(
                 |collection| state.cluster.placement_of(collection),
                 state.default_disk(),

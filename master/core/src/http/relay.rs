@@ -22,6 +22,7 @@ use dulse_shared::{
     id::Fid,
     memory::Pool,
     net::{
+        gateway::TRUSTED_PREFIX,
         incoming::piped,
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
@@ -154,13 +155,18 @@ impl Relay {
         upload: &mut Upload<'_>,
     ) -> Result<UploadResponse, Problem> {
         let url = &target.place.url;
+        let (client, address) = match &target.cluster_port {
+            Some((client, address)) => (*client, address),
+            None => (&self.http, url),
+        };
         let call = async |body, length, limit| {
-            let response = Box::pin(self.http.call(url, target.request(body, length), limit)).await;
+            let response =
+                Box::pin(client.call(address, target.request(body, length), limit)).await;
             response.map_err(|error| failure(url, error))
         };
         match upload {
             Upload::Buffered { bytes, .. } => {
-                let Some(local) = self.local.get().filter(|local| local.url == *url) else {
+                let Some(local) = self.local.get().filter(|local| local.url == *address) else {
                     return call(bytes.clone().into(), None, self.stall_limit).await;
                 };
                 let request = target.request(bytes.clone().into(), Some(bytes.len() as u64));
@@ -214,6 +220,9 @@ pub struct Target<'a> {
     pub headers: &'a HeaderMap,
     /// The token for the volume server, if it needs one.
     pub token: Option<(HeaderName, HeaderValue)>,
+    /// A client and the address of the volume server's cluster port, if its public port takes no
+    /// untrusted uploads.
+    pub cluster_port: Option<(&'a PeerClient, String)>,
 }
 
 impl Target<'_> {
@@ -223,8 +232,9 @@ impl Target<'_> {
         let Self { fid, stamp, query: client_query, headers, token, .. } = self;
         let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
         let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
-        let mut request =
-            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, client_query.as_bytes());
+        let prefix = if self.cluster_port.is_some() { TRUSTED_PREFIX } else { "" };
+        let mut request = Request::post(format!("{prefix}/{fid}{query}"))
+            .header(SUBMIT_QUERY, client_query.as_bytes());
         let relayed = headers.iter().filter(|(name, _)| is_relayed(name));
         for (name, value) in relayed.chain(token.iter().map(|(name, value)| (name, value))) {
             request = request.header(name, value);
@@ -320,8 +330,15 @@ mod tests {
         };
         let fid = "3,01637037d6".parse().unwrap();
         let headers = HeaderMap::new();
-        let target =
-            Target { place: &place, fid, stamp: None, query: "", headers: &headers, token: None };
+        let target = Target {
+            place: &place,
+            fid,
+            stamp: None,
+            query: "",
+            headers: &headers,
+            token: None,
+            cluster_port: None,
+        };
         let mut slow = slow_body();
         let mut upload = relay.receive(&mut slow).await.unwrap();
         let stored = relay.send(&target, &mut upload).await.unwrap();

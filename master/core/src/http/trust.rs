@@ -5,9 +5,9 @@ use axum::http::{HeaderMap, request::Parts};
 use dulse_shared::{
     net::{
         gateway::Caller,
-        refusals::{UntrustedRequest, only_counts},
+        refusals::UntrustedRequest,
         token::bearer_in,
-        trust::UntrustedClient,
+        trust::{TrustedClients, UntrustedClient},
     },
     wire::Problem,
 };
@@ -18,32 +18,46 @@ impl HandlerContext {
     /// Fails unless the client is trusted. `action` says what the request does, as the subject of a
     /// sentence.
     pub fn require_trust(&self, request: &Parts, action: &str) -> Result<(), Problem> {
-        let Err(client) = self.check_trust(request) else { return Ok(()) };
-        let cluster = &self.cluster;
-        let level = cluster.confirmed_level();
-        let untrusted = UntrustedRequest { client, action, headers: &request.headers, level };
-        cluster.access.refusals.admit(&untrusted, cluster.clock.boot())
+        let checked = self.check_trust(request, self.cluster.access.trusted_clients());
+        checked.map_err(|client| self.refuse(request, client, action, None))
     }
 
-    /// Like [`Self::require_trust`], for a request that adds a file. Anyone may, unless writes need a
-    /// token.
+    /// Like [`Self::require_trust`], with a sentence that names another way to the same result.
+    pub(super) fn require_trust_or(
+        &self,
+        request: &Parts,
+        action: &str,
+        alternative: &str,
+    ) -> Result<(), Problem> {
+        let checked = self.check_trust(request, self.cluster.access.trusted_clients());
+        checked.map_err(|client| self.refuse(request, client, action, Some(alternative)))
+    }
+
+    /// Like [`Self::require_trust`], for the deletion of a collection. That takes only a GET, which a
+    /// visitor can make an application of the `owner` send, as for the preview of a link.
+    pub fn require_collection_deleter(&self, request: &Parts) -> Result<(), Problem> {
+        let listed = self.cluster.access.trusted_clients().without_owner();
+        let alternative =
+            Some("`owner` does not count here. You can also run `dulse collection delete`");
+        let checked = self.check_trust(request, &listed);
+        checked.map_err(|client| self.refuse(request, client, "deleting a collection", alternative))
+    }
+
+    /// Like [`Self::require_trust`], for a request that adds a file. By default anyone may.
     pub(super) fn require_uploader(&self, request: &Parts) -> Result<(), Problem> {
-        if self.tokens.write.is_none() {
-            return Ok(());
+        if self.tokens.write.is_some() {
+            self.require_trust(request, "with a write key, adding a file")
+        } else if self.cluster.access.settings().trusted_uploads_only {
+            self.require_trust(request, "with --trusted-uploads-only, adding a file")
+        } else {
+            Ok(())
         }
-        self.require_trust(request, "with a write key, adding a file")
     }
 
     /// Like [`Self::require_trust`], for a part of a response that is left out for other clients. That
     /// is no refusal, so it is not counted as one.
     pub(super) fn is_trusted(&self, request: &Parts) -> bool {
-        let Err(client) = self.check_trust(request) else { return true };
-        let cluster = &self.cluster;
-        let is_admitted = only_counts(cluster.confirmed_level());
-        if is_admitted {
-            cluster.access.refusals.count(client, cluster.clock.boot());
-        }
-        is_admitted
+        self.check_trust(request, self.cluster.access.trusted_clients()).is_ok()
     }
 
     pub(super) fn has_admin_token(&self, headers: &HeaderMap) -> bool {
@@ -52,10 +66,25 @@ impl HandlerContext {
             .is_some_and(|(key, token)| key.is_derived_from(token))
     }
 
-    fn check_trust(&self, request: &Parts) -> Result<(), UntrustedClient> {
+    fn check_trust(
+        &self,
+        request: &Parts,
+        trusted: &TrustedClients,
+    ) -> Result<(), UntrustedClient> {
         if Caller::of(request) != Caller::Public || self.has_admin_token(&request.headers) {
             return Ok(());
         }
-        self.cluster.access.trusted_clients().check(request)
+        trusted.check(request)
+    }
+
+    fn refuse(
+        &self,
+        request: &Parts,
+        client: UntrustedClient,
+        action: &str,
+        alternative: Option<&str>,
+    ) -> Problem {
+        let untrusted = UntrustedRequest { client, action, alternative, headers: &request.headers };
+        self.cluster.access.refusals.refuse(&untrusted, self.cluster.clock.boot())
     }
 }

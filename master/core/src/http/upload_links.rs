@@ -11,7 +11,7 @@ use dulse_shared::{
         upload_link::{MAX_VALIDITY, MediaRanges, UploadLink},
     },
     size::ByteSize,
-    wire::{FeatureLevel, Problem},
+    wire::Problem,
 };
 
 use super::{
@@ -46,9 +46,6 @@ impl<'a> LinkRequest<'a> {
         let key = state.tokens.write.as_ref();
         let key =
             key.ok_or_else(|| refuse("which needs --jwt-signing-key-file on every server"))?;
-        if state.cluster.feature_level() < FeatureLevel::UPLOAD_LINKS {
-            return Err(refuse("which needs `dulse cluster finalize-upgrade`"));
-        }
         if wanted.count > 1 || params.flag("cm")? {
             return Err(refuse("which stores one file in one request: omit count and cm"));
         }

@@ -95,6 +95,8 @@ pub struct ClusterDetails {
     pub overview: Overview,
     pub feature_level: FeatureLevel,
     pub notices: Vec<Finding>,
+    #[serde(skip)]
+    private_notices: Vec<Finding>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -219,6 +221,15 @@ pub async fn health_view(state: &HttpState) -> HealthView {
 }
 
 impl ClusterDetails {
+    /// Adds what only a trusted client may see.
+    pub(super) fn show_private_notices(&mut self) {
+        for private in self.private_notices.drain(..) {
+            if let Some(notice) = self.notices.iter_mut().find(|it| it.code == private.code) {
+                *notice = private;
+            }
+        }
+    }
+
     fn of(state: &HttpState, assessment: &Assessment) -> Self {
         let Leadership { leader, is_leader, term } = state.cluster.log.leadership();
         let (cluster, servers) = state.cluster.read(|replicated, topology| {
@@ -241,6 +252,7 @@ impl ClusterDetails {
             overview,
             feature_level: state.cluster.feature_level(),
             notices: assessment.notices.clone(),
+            private_notices: assessment.private_notices.clone(),
             s3: assessment.s3.clone(),
             event_targets: assessment.event_targets.clone(),
             mirrors: assessment.mirrors.clone(),

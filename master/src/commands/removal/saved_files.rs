@@ -12,7 +12,6 @@ use dulse_shared::{
     id::{ServerId, VolumeId},
     net::peer::{PeerClient, PeerError},
     protocol::undelete::{LeaveGap, SavedPeriod},
-    wire::FeatureLevel,
 };
 
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -26,9 +25,6 @@ pub(super) async fn leave_gaps(
     peers: &PeerClient,
     servers: &[ServerId],
 ) -> Option<String> {
-    if cluster.feature_level() < FeatureLevel::UNDELETE {
-        return None;
-    }
     match try_leave_gaps(cluster, peers, servers).await {
         Ok(volumes) => (!volumes.is_empty()).then(|| {
             format!("deleted files of {} can be undeleted only while it runs", named(volumes))

@@ -159,7 +159,7 @@ fn an_upload_that_commits_during_the_restore_of_its_fid_wins() {
         call.set_read_timeout(Some(LIMIT)).unwrap();
         let head = format!(
             "PUT /gateway/{fid}?restore={mode} HTTP/1.1\r\nhost: {address}\r\n\
-             content-length: 3\r\nexpect: 100-continue\r\n\r\n"
+             dulse-feature-level: 10\r\ncontent-length: 3\r\nexpect: 100-continue\r\n\r\n"
         );
         call.write_all(head.as_bytes()).unwrap();
         let lines = BufReader::new(call.try_clone().unwrap()).lines().map(Result::unwrap);

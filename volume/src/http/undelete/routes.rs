@@ -13,7 +13,7 @@ use dulse_shared::{
         json_request::JsonRequest,
         undelete::{DiskSpace, LeaveGap, SavedPeriod, Search, Undelete},
     },
-    wire::{Code, FeatureLevel, Problem},
+    wire::{Code, Problem},
 };
 
 use super::{restore::restore, search::search};
@@ -39,10 +39,7 @@ async fn start_search(
     JsonRequest(request): JsonRequest<Search>,
 ) -> Result<Body, Problem> {
     let store = port.settings.store;
-    if store.level().active() < FeatureLevel::UNDELETE {
-        let text = "the upgrade is not finished: run `dulse cluster finalize-upgrade`";
-        return Err(Problem::new(Code::Forbidden, text));
-    }
+    store.level().active().require_lowest()?;
     Ok(JsonLines::body(port.settings.tasks, move |lines| search(&store, request, lines)))
 }
 

@@ -45,7 +45,9 @@ impl<'a> ServerPlan<'a> {
         } else {
             listening::for_non_master(&args.cluster.peers, &args.listen)?
         };
-        listening::warn_of_open_writes(&listening, args.fid_api);
+        if !args.cluster.trusted_uploads_only {
+            listening::warn_of_open_writes(&listening, args.fid_api);
+        }
         let address = |port, given, role| {
             let host = listening.advertise.clone();
             let cluster_port = cluster_port(given, port, role)?;
@@ -53,7 +55,7 @@ impl<'a> ServerPlan<'a> {
         };
         let master = address(args.master_port, args.master_cluster_port, "master")?;
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
-        let mut volume_options = volume_options(args.fid_api, &args.store)?;
+        let mut volume_options = volume_options(args.fid_api, &args.store, &listening)?;
         volume_options.is_beside_master = has_master;
         let master_options = if has_master {
             master_options(&args.cluster, args.fid_api)?
@@ -61,7 +63,9 @@ impl<'a> ServerPlan<'a> {
             MasterOptions::default()
         };
         Ok(Self {
-            trusted_clients: args.cluster.trusted_clients()?,
+            trusted_clients: args
+                .cluster
+                .trusted_clients(&master_options, volume_options.distrusts_owner)?,
             args,
             listening,
             has_master,

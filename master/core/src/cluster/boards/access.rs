@@ -1,45 +1,53 @@
 //! This master's trusted clients, and its refusals of others.
 
-use std::sync::{
-    LazyLock, OnceLock,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{LazyLock, OnceLock},
+    time::Duration,
 };
-use std::time::Duration;
 
 use dulse_shared::{
     clock::BootTime,
     net::{refusals::Refusals, trust::TrustedClients},
-    protocol::access::AccessReport,
+    protocol::access::{AccessReport, Protections},
 };
 
 #[derive(Default)]
 pub struct AccessBoard {
-    trusted_clients: OnceLock<TrustedClients>,
-    admits_all_local_users: AtomicBool,
-    /// This master's `--keep-deleted`.
-    pub(crate) keep_deleted: OnceLock<Duration>,
+    settings: OnceLock<AccessSettings>,
     pub(crate) refusals: Refusals,
-    /// Whether this master has known a leader since its start. Until then its state, and so its
-    /// feature level, may be outdated.
-    pub(crate) has_known_leader: AtomicBool,
+}
+
+/// The flags of a master that decide who may do what with files.
+#[derive(Default)]
+pub(crate) struct AccessSettings {
+    pub(crate) trusted_clients: TrustedClients,
+    /// Whether `trusted_clients` is a default.
+    pub(crate) is_trust_implicit: bool,
+    pub(crate) trusted_uploads_only: bool,
+    pub(crate) protections: Protections,
+    pub(crate) admits_all_local_users: bool,
+    pub(crate) keep_deleted: Duration,
 }
 
 impl AccessBoard {
     /// Records the master's settings, before it serves a request.
-    pub fn configure(&self, trusted_clients: TrustedClients, admits_all_local_users: bool) {
-        self.trusted_clients.get_or_init(|| trusted_clients);
-        self.admits_all_local_users.store(admits_all_local_users, Ordering::Relaxed);
+    pub(crate) fn configure(&self, settings: AccessSettings) {
+        self.settings.get_or_init(|| settings);
+    }
+
+    pub(crate) fn settings(&self) -> &AccessSettings {
+        static DEFAULT: LazyLock<AccessSettings> = LazyLock::new(AccessSettings::default);
+        self.settings.get().unwrap_or(&DEFAULT)
     }
 
     pub fn trusted_clients(&self) -> &TrustedClients {
-        static DEFAULT: LazyLock<TrustedClients> = LazyLock::new(TrustedClients::default);
-        self.trusted_clients.get().unwrap_or(&DEFAULT)
+        &self.settings().trusted_clients
     }
 
     pub(crate) fn report(&self, now: BootTime) -> AccessReport {
         AccessReport {
             refusals: self.refusals.report(now),
-            admits_all_local_users: self.admits_all_local_users.load(Ordering::Relaxed),
+            admits_all_local_users: self.settings().admits_all_local_users,
         }
     }
 }

@@ -18,8 +18,9 @@ pub(crate) struct MasterProbe {
     pub(crate) process: ProcessInfo,
     #[serde(default)]
     pub(crate) access: AccessReport,
-    /// `None` from releases up to 0.4.0.
-    pub(crate) trusted_clients: Option<TrustedClients>,
+    pub(crate) trusted_clients: TrustedClients,
+    #[serde(default)]
+    pub(crate) trusted_uploads_only: bool,
 }
 
 #[derive(Default)]

@@ -16,7 +16,7 @@ mod onsets;
 mod progress;
 mod stop_turn;
 
-pub(crate) use access::AccessBoard;
+pub(crate) use access::{AccessBoard, AccessSettings};
 pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, is_rebuilding, spare_shards};
 pub(crate) use colocation::ColocationBoard;
 pub use colocation::{Colocation, Colocations, MasterMovePermit};

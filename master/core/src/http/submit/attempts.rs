@@ -21,9 +21,14 @@ use crate::{
 
 /// The maximum number of volumes that one upload is offered to. When a server dies, half of all
 /// volumes may refuse writes until the masters notice.
-pub(super) const MAX_VOLUMES_TRIED: usize = 7;
+const MAX_VOLUMES_TRIED: usize = 7;
 /// The pause before the second volume is tried. It doubles each time, to 0.6 s in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// The maximum number of times that one upload finds its key in use.
+const MAX_TAKEN_KEYS: usize = 8;
+/// The maximum number of keys that an upload skips after a key in use. It is many times what a stranger
+/// can store between two heartbeats, after which the masters assign above those keys.
+const MAX_SKIPPED_KEYS: u64 = 1 << 16;
 /// How often an unfinished upload checks whether it should leave a stalled disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -38,6 +43,55 @@ pub(super) struct Submission<'a> {
     pub(super) stamp: Option<&'a str>,
 }
 
+/// The failed attempts of one upload.
+#[derive(Default)]
+pub(super) struct Failures {
+    /// The volumes to avoid.
+    volumes: Vec<VolumeId>,
+    /// The number of keys that were in use. That is no fault of their volumes, and avoiding those
+    /// would let a stranger make the cluster create more.
+    taken_keys: usize,
+}
+
+impl Failures {
+    /// Whether another fid may accept an upload that failed this way.
+    pub(super) fn allow_retry_after(&self, problem: &Problem) -> bool {
+        if is_key_taken(problem) {
+            self.taken_keys < MAX_TAKEN_KEYS
+        } else {
+            is_volume_at_fault(problem) && self.allow_another_volume()
+        }
+    }
+
+    fn allow_another_volume(&self) -> bool {
+        self.volumes.len() + 1 < MAX_VOLUMES_TRIED
+    }
+
+    /// Records a failure, and pauses if its volume was the cause.
+    pub(super) async fn note(&mut self, volume: VolumeId, problem: &Problem) {
+        if is_key_taken(problem) {
+            self.taken_keys += 1;
+        } else {
+            tokio::time::sleep(doubled(FIRST_PAUSE, self.volumes.len() as u32, Duration::MAX))
+                .await;
+            self.volumes.push(volume);
+        }
+    }
+
+    /// Assigns the fid for another attempt.
+    pub(super) async fn assign_next(
+        &self,
+        state: &HttpState,
+        wanted: &AssignRequest,
+    ) -> Result<Assignment, Problem> {
+        let skipped_keys =
+            if self.taken_keys > 0 { rand::random_range(1..=MAX_SKIPPED_KEYS) } else { 0 };
+        // The local server may be the one that fails.
+        let anywhere = AssignRequest { local_server: None, skipped_keys, ..wanted.clone() };
+        assign(state, &anywhere, &self.volumes).await
+    }
+}
+
 /// Sends an upload to one volume after another until one stores it. The client never learns the fid
 /// of a failed attempt, so it does no harm if that write took effect.
 ///
@@ -48,13 +102,12 @@ pub(super) async fn send_to_any(
     note: impl Fn(Fid),
 ) -> Result<(Assignment, UploadResponse), Problem> {
     let Submission { state, wanted, .. } = submission;
-    let mut failed = Vec::new();
-    let mut assignment = assign(state, wanted, &failed).await?;
+    let mut failures = Failures::default();
+    let mut assignment = assign(state, wanted, &[]).await?;
     loop {
         let volume = assignment.fid.volume;
         note(assignment.fid);
         let target = target(submission, &assignment);
-        let is_last = failed.len() + 1 == MAX_VOLUMES_TRIED;
         let can_rewind = upload.rewind_test();
         let detour = async {
             loop {
@@ -67,23 +120,20 @@ pub(super) async fn send_to_any(
         let sent = tokio::select! {
             sent = state.relay.send(&target, upload) => sent,
             server = member_dies(&state.cluster, volume, target.place.server) => Err(died(&server)),
-            () = detour, if !is_last => Err(stalled(volume)),
+            () = detour, if failures.allow_another_volume() => Err(stalled(volume)),
         };
         let problem = match sent {
             Ok(stored) => return Ok((assignment, stored)),
             Err(problem) => problem,
         };
-        if !may_be_sent_again(&problem) || is_last {
+        if !failures.allow_retry_after(&problem) {
             return Err(problem);
         }
         if !upload.rewind().await {
             return Err(not_spooled(problem));
         }
-        pause_after(&failed).await;
-        failed.push(volume);
-        // The local server may be the one that fails.
-        let anywhere = AssignRequest { local_server: None, ..wanted.clone() };
-        assignment = match assign(state, &anywhere, &failed).await {
+        failures.note(volume, &problem).await;
+        assignment = match failures.assign_next(state, wanted).await {
             // Volumes may still take smaller uploads, so this upload's own error is more
             // informative.
             Err(_) if matches!(upload, Upload::Streamed { .. }) => return Err(problem),
@@ -92,13 +142,9 @@ pub(super) async fn send_to_any(
     }
 }
 
-pub(super) async fn pause_after(failed: &[VolumeId]) {
-    tokio::time::sleep(doubled(FIRST_PAUSE, failed.len() as u32, Duration::MAX)).await;
-}
-
 /// Assigns a fid for `/submit`. It waits for a leader twice as long as `/dir/assign` does, because
 /// a retry costs the client a whole upload.
-pub(super) async fn assign(
+async fn assign(
     state: &HttpState,
     wanted: &AssignRequest,
     avoid: &[VolumeId],
@@ -131,8 +177,13 @@ fn not_spooled(Problem { code, message }: Problem) -> Problem {
     Problem::new(code, format!("{message} ({cause})"))
 }
 
+/// Whether an upload has failed because its volume knows its key. Anyone can store under the next one.
+fn is_key_taken(problem: &Problem) -> bool {
+    matches!(problem.code, Code::CookieMismatch | Code::Untrusted)
+}
+
 /// Whether another volume may accept an upload that failed this way.
-pub(super) fn may_be_sent_again(problem: &Problem) -> bool {
+fn is_volume_at_fault(problem: &Problem) -> bool {
     matches!(
         problem.code,
         Code::VolumeReadOnly
@@ -148,5 +199,14 @@ fn target<'a>(submission: Submission<'a>, assignment: &'a Assignment) -> Target<
     let fid = assignment.fid;
     let now_secs = state.cluster.clock.wall_secs();
     let token = state.tokens.write.as_ref().and_then(|key| key.header(fid, now_secs));
-    Target { place: &assignment.place, fid, stamp, query, headers, token }
+    let place = &assignment.place;
+    let cluster_port = if state.cluster.access.settings().trusted_uploads_only {
+        let address = state.cluster.read(|_, topology| {
+            topology.server(place.server).map(|server| server.cluster_url.clone())
+        });
+        address.map(|address| (&state.peers, address))
+    } else {
+        None
+    };
+    Target { place, fid, stamp, query, headers, token, cluster_port }
 }

@@ -16,9 +16,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc;
 
 use super::{
-    attempts::{
-        MAX_VOLUMES_TRIED, Submission, assign, may_be_sent_again, pause_after, send_to_any,
-    },
+    attempts::{Failures, Submission, send_to_any},
     file_stream::{FileStream, exceeds},
     leftovers::Leftovers,
 };
@@ -150,18 +148,17 @@ async fn store_manifest(
         headers.insert(header::CONTENT_DISPOSITION, named);
     }
     let wanted = AssignRequest { data_bytes: json.len() as u64, ..submission.wanted.clone() };
-    let mut failed = Vec::new();
+    let mut failures = Failures::default();
     loop {
-        let assignment = assign(state, &wanted, &failed).await?;
+        let assignment = failures.assign_next(state, &wanted).await?;
         let fid = assignment.fid;
         leftovers.note(fid);
         match fid_writes::put_manifest(state, fid, stamp, headers.clone(), json.clone()).await {
-            Err(problem) if may_be_sent_again(&problem) && failed.len() + 1 < MAX_VOLUMES_TRIED => {
+            Err(problem) if failures.allow_retry_after(&problem) => {
+                failures.note(fid.volume, &problem).await;
             }
             stored => return Ok((assignment, stored?)),
         }
-        pause_after(&failed).await;
-        failed.push(fid.volume);
     }
 }
 

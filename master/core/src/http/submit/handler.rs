@@ -8,7 +8,7 @@ use axum::{
 use dulse_shared::{
     net::{gateway::Caller, incoming::Incoming},
     size::ByteSize,
-    wire::{Code, FeatureLevel, Problem, SubmitResponse, UploadResponse},
+    wire::{Code, Problem, SubmitResponse, UploadResponse},
 };
 
 use super::{
@@ -48,7 +48,6 @@ async fn assign_and_send(
     head: &Parts,
     body: &mut ClientBody,
 ) -> Result<Response, Problem> {
-    // The upload goes to a public port, whoever submitted it.
     state.check_fid_api(Caller::Public)?;
     state.require_uploader(head)?;
     let params = Params::from_query(head.uri.query());
@@ -80,15 +79,11 @@ async fn store(
 ) -> Result<(Assignment, UploadResponse), Problem> {
     let state = submission.state;
     let length = body.announced_length();
-    let may_split = state.cluster.feature_level() >= FeatureLevel::CHUNKED_SUBMIT;
-    if !may_split || length.is_none_or(|length| length <= state.max_needle_bytes) {
+    if length.is_none_or(|length| length <= state.max_needle_bytes) {
         let refusal = match store_whole(submission, body).await {
             Err(problem) if problem.code == Code::TooLarge => problem,
             stored => return stored,
         };
-        if !may_split {
-            return Err(too_large_for_level(state.max_needle_bytes));
-        }
         if length.is_some() {
             return Err(refusal);
         }
@@ -110,15 +105,6 @@ async fn store_whole(
     let local_server = if can_balance { state.relay.local_url() } else { None };
     let wanted = &AssignRequest { data_bytes, local_server, ..wanted.clone() };
     send_to_any(Submission { wanted, ..submission }, &mut upload, |_| {}).await
-}
-
-fn too_large_for_level(max_needle_bytes: u64) -> Problem {
-    let message = format!(
-        "until the cluster's upgrade is finalized, /submit takes at most {}; nothing was stored: \
-         upload the file with `dulse put`",
-        ByteSize(max_needle_bytes)
-    );
-    Problem::new(Code::TooLarge, message)
 }
 
 fn too_large_without_copy(max_needle_bytes: u64) -> Problem {

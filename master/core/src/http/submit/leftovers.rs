@@ -56,7 +56,10 @@ async fn delete_all(state: HttpState, mut fids: Vec<Fid>) {
         for fid in std::mem::take(&mut fids) {
             // An abandoned manifest lists the chunks of the file that was stored after it.
             match fid_writes::delete_needle(&state, fid).await {
-                Err(problem) if problem.code != Code::VolumeNotFound => {
+                // After a wrong cookie, the needle is a stranger's.
+                Err(problem)
+                    if !matches!(problem.code, Code::VolumeNotFound | Code::CookieMismatch) =>
+                {
                     fids.push(fid);
                     failure = Some(problem);
                 }
