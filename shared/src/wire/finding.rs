@@ -308,4 +308,7 @@ finding_codes! {
     // Undelete
     UndeleteGap = "UNDELETE_GAP", Notice,
         "Keep more disk space free, unless an erase or a drain was the cause";
+    // Access
+    WrongCookies = "WRONG_COOKIES", Notice,
+        "Limit the rate of requests in your proxy, or use a read key";
 }

@@ -1,6 +1,6 @@
 //! What the status says about refused clients and guessed links, and to whom.
 
-use super::{Client, OWNER, OWNERS_PROXY, await_notice};
+use super::{Client, OWNER, OWNERS_PROXY, await_notice, fid_of};
 use crate::{harness::Server, http::get, needles::try_assign, site::Site};
 
 const ADDRESS: &str = "127.0.0.9";
@@ -39,4 +39,31 @@ fn a_refused_client_is_named_by_the_socket_of_its_first_server() {
     }
     let notice = await_notice(&first, "UNTRUSTED_CLIENTS", "127.0.0.9 (2 requests):");
     assert!(notice.contains("came from a proxy at 127.0.0.9"), "{notice}");
+}
+
+#[test]
+fn wrong_cookies_are_counted_and_a_flood_of_them_is_named() {
+    let server = Server::builder().start();
+    let url = OWNER.submit(&server, "", "photo");
+    let (without_cookie, cookie) = url.split_at(url.len() - 8);
+    let cookie = u32::from_str_radix(cookie, 16).unwrap();
+    let guess = |method, step: u32| {
+        let url = format!("{without_cookie}{:08x}", cookie.wrapping_add(step));
+        OWNERS_PROXY.send(method, &url, if method == "PUT" { "other" } else { "" }).status
+    };
+    let counted = || {
+        let metrics = get(&format!("{}/metrics", server.volume_url())).text();
+        let line = metrics.lines().find_map(|line| line.strip_prefix("dulse_wrong_cookies_total "));
+        line.unwrap().parse::<u64>().unwrap()
+    };
+    assert_eq!(
+        [guess("GET", 1), guess("HEAD", 2), guess("PUT", 3), guess("GET", 0)],
+        [404, 404, 403, 200]
+    );
+    assert_eq!(counted(), 3);
+    for step in 4..=1_000 {
+        assert_eq!(guess("GET", step), 404);
+    }
+    let notice = await_notice(&server, "WRONG_COOKIES", "1000 requests");
+    assert!(!notice.contains(fid_of(&url)), "{notice}");
 }

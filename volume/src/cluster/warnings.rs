@@ -56,7 +56,16 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     warnings.extend(waiting_expiry(store));
     warnings.extend(worn_disks(store));
     warnings.extend(undelete_gaps(store));
+    warnings.extend(wrong_cookies(store));
     warnings
+}
+
+fn wrong_cookies(store: &Store) -> Option<Warning> {
+    let count = store.shared().metrics.wrong_cookies.flood(store.shared().clock.boot())?;
+    Some(FindingCode::WrongCookies.warning(format!(
+        "{count} requests within an hour had a wrong cookie, so a client may be guessing links: limit \
+         the rate of requests in your proxy, or use a read key"
+    )))
 }
 
 /// Says that expired volumes are kept until the clock is trusted, if there are any.

@@ -54,9 +54,16 @@ pub(crate) trait ReadableVolume: Debug + Send + Sync + 'static {
 
     /// Notes that a download is using the disk, so that background work pauses for it.
     fn note_download(&self) {}
+
+    /// Counts a request that has named a stored key with another cookie.
+    fn note_wrong_cookie(&self) {}
 }
 
 impl ReadableVolume for Volume {
+    fn note_wrong_cookie(&self) {
+        self.shared.metrics.wrong_cookies.note();
+    }
+
     fn note_download(&self) {
         self.dir().clients.note_use();
     }
@@ -243,6 +250,7 @@ fn check_cookie(
     } else if stored == Cookie(0) && !located.is_own {
         Err(context.corrupt(&"the record's cookie is erased"))
     } else {
+        context.volume.note_wrong_cookie();
         Err(ReadError::NotFound)
     }
 }
