@@ -29,7 +29,7 @@ const NEXT_DAY: u64 = 1_795_305_600;
 const LATER: u64 = NEXT_DAY + 3 * 24 * 3600;
 
 /// A master and a volume server in this process.
-struct Store {
+pub(crate) struct Store {
     master: Master,
     volume: VolumeServer,
     tasks: Tasks,
@@ -41,7 +41,11 @@ impl Store {
         Self::start_with_clocks(dir, clock.clone(), clock).await
     }
 
-    async fn start_with_clocks(dir: &Path, master_clock: Clock, volume_clock: Clock) -> Self {
+    pub(crate) async fn start_with_clocks(
+        dir: &Path,
+        master_clock: Clock,
+        volume_clock: Clock,
+    ) -> Self {
         let metrics = Metrics::default();
         let tasks = Tasks::new();
         let config = MasterConfig {
@@ -73,15 +77,19 @@ impl Store {
         Self { master, volume, tasks }
     }
 
-    fn master_url(&self) -> String {
+    pub(crate) fn master_address(&self) -> String {
+        format!("{}.{}", self.master.public_address(), self.master.cluster_address().port())
+    }
+
+    pub(crate) fn master_url(&self) -> String {
         format!("http://{}", self.master.public_address())
     }
 
-    fn volume_url(&self) -> String {
+    pub(crate) fn volume_url(&self) -> String {
         format!("http://{}", self.volume.public_address())
     }
 
-    async fn stop(self) {
+    pub(crate) async fn stop(self) {
         self.tasks.stop();
         assert!(self.tasks.drain(std::time::Duration::from_secs(20)).await);
         self.volume.stop().await;

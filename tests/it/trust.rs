@@ -3,6 +3,8 @@
 //! `scripts/check browser-trust` has the cases that need a browser.
 
 mod commands;
+mod deleted_keys;
+mod key_floor;
 mod links;
 mod owner;
 mod routes;

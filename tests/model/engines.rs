@@ -119,6 +119,7 @@ impl Machine {
             outbox,
             lease: Lease::default(),
             retention: Retention::default(),
+            tombstones: Default::default(),
         };
         let opener = Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four };
         let store = Store::open(dirs, opener).unwrap();

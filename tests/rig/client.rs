@@ -77,7 +77,10 @@ impl Clients {
         }
         let mut rng = StdRng::seed_from_u64(seed);
         let client = Client::new("visitor".to_owned(), cluster, stopwatch);
-        clients.spawn(client, RACE_PAUSE, move |client| visitor::upload(client, &mut rng));
+        let mut waiting = Vec::new();
+        clients.spawn(client, RACE_PAUSE, move |client| {
+            visitor::take_turn(client, &mut rng, &mut waiting);
+        });
         let race = Arc::new(Race::default());
         let turns = [Race::write, Race::write, Race::read, Race::read];
         for (n, turn) in turns.into_iter().enumerate() {
@@ -226,10 +229,19 @@ impl Client {
     }
 
     /// Requests a fid from one master, and returns it with its upload URL.
-    fn assign(&mut self, (name, url): &(String, String)) -> Option<(Fid, String)> {
+    fn assign(&mut self, master: &(String, String)) -> Option<(Fid, String)> {
+        self.assign_several(master, 1)
+    }
+
+    /// Like [`Self::assign`], for the first of `count` fids.
+    fn assign_several(
+        &mut self,
+        (name, url): &(String, String),
+        count: u64,
+    ) -> Option<(Fid, String)> {
         let mut place = None;
         let mut ask = |http: &Http| {
-            let outcome = outcome(http.get(&format!("{url}/dir/assign")))
+            let outcome = outcome(http.get(&format!("{url}/dir/assign?count={count}")))
                 .and_then_known(|answer| read_assigned(&answer));
             outcome.map(|(fid, url)| {
                 place = Some((fid, url));

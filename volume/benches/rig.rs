@@ -22,6 +22,7 @@ use dulse_volume::{
         metrics::EngineMetrics,
         open::Opener,
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::{Shared, Volume},
     },
     format::OffsetWidth,
@@ -66,6 +67,7 @@ pub fn opener() -> Opener {
         outbox: Outbox::new().0,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     Opener { shared: Arc::new(shared), default_width: OffsetWidth::Five }
 }

@@ -55,6 +55,7 @@ use crate::{
         metrics::EngineMetrics,
         open::Opener,
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::Shared,
     },
     http::{HttpSettings, PublicPort, listing_routes, small_read_routes, undelete_routes},
@@ -361,6 +362,7 @@ async fn open_store(
         outbox,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     let opener =
         Opener { shared: Arc::new(shared), default_width: offset_width(config.large_volumes) };
@@ -371,6 +373,7 @@ async fn open_store(
     });
     let store = opened.await??;
     store.shared().retention.assume(DEFAULT_KEEP_DELETED);
+    store.shared().tombstones.follow_level(store.level().active());
     Ok((store, jobs))
 }
 

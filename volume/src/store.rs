@@ -445,7 +445,8 @@ impl Store {
 /// What [`Store::max_key_below`] finds in one volume.
 pub(crate) fn max_key_in(volume: &Volume, bound: u64) -> u64 {
     let published = volume.published();
-    let highest = published.max_key_below(bound);
+    let floor = Some(published.key_floor()).filter(|floor| *floor < bound).unwrap_or(0);
+    let highest = published.max_key_below(bound).max(floor);
     if !volume.collection().is_s3() {
         return highest;
     }

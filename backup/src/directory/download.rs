@@ -26,6 +26,7 @@ use dulse_shared::{
         route,
     },
 };
+use dulse_volume::format::{OffsetWidth, vif};
 use futures_util::TryStreamExt;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt},
@@ -183,8 +184,9 @@ impl Download {
         let idx = self.append_to(&idx_path, empty, idx_len, drop).await?;
         // The `.vif` file records the offset width, which the index alone does not reveal while
         // records are being written.
-        let width = if is_large { 5 } else { 4 };
-        replace_file(&vif_path, format!("{{\"bytesOffset\": {width}}}\n").as_bytes())?;
+        let width = if is_large { OffsetWidth::Five } else { OffsetWidth::Four };
+        let text = vif::encode_for_backup(width, header.file.deleted.floor);
+        replace_file(&vif_path, text.as_bytes())?;
         Ok([dat, idx, digest::of_file(&vif_path)?].map(FileEntry::from))
     }
 

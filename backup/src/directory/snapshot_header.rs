@@ -4,6 +4,7 @@ use dulse_shared::{
     id::LogIndex,
     wire::{Epoch, mirror::TailCursor},
 };
+use dulse_volume::engine::tombstones::DeletedKeys;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -12,6 +13,14 @@ pub(crate) struct SnapshotHeader {
     pub(crate) idx_len: u64,
     pub(crate) is_large: bool,
     log: Option<LogExtent>,
+    #[serde(default)]
+    pub(crate) file: FileFacts,
+}
+
+#[derive(Default, Deserialize)]
+pub(crate) struct FileFacts {
+    #[serde(default)]
+    pub(crate) deleted: DeletedKeys,
 }
 
 #[derive(Deserialize)]

@@ -63,7 +63,7 @@ pub(super) fn take_from_older(
         let found = live_record(&donor, &map, record.key, record.is_own)?;
         let Some(found) = found.filter(|found| found.size == record.size) else { continue };
         // Records keep their order, so one is older than the copy if its successor is in there.
-        let has_successor = match after {
+        let has_successor = match after.filter(|next| !next.is_kept_tombstone(log_start)) {
             Some(next) => {
                 live_record(&donor, &map, next.key, true)?.is_some_and(|it| it.ts == next.ts)
             }
@@ -123,7 +123,7 @@ struct Neighbours {
 }
 
 /// The neighbours of the `corrupt` records, by the latter's offsets. Only records from `own_from`
-/// on count, whose timestamps never decrease.
+/// on count, whose timestamps never decrease, except at a kept tombstone.
 fn neighbours_of(
     files: &Files,
     own_from: u64,

@@ -142,7 +142,8 @@ impl VolumeReport {
         self.size_bytes.max(self.live_bytes.saturating_add(self.garbage_bytes))
     }
 
-    /// The bytes of the volume file that belong to no needle, which are those of its superblock.
+    /// The bytes of the volume file that belong to no needle, which are those of its superblock and of
+    /// the tombstones that a vacuum has kept.
     pub fn overhead_bytes(&self) -> u64 {
         self.size_bytes.saturating_sub(self.live_bytes).saturating_sub(self.garbage_bytes)
     }

@@ -261,7 +261,7 @@ impl Reporter {
             self.deltas.reset();
         }
         self.join(&response)?;
-        self.adopt_policies(&orders);
+        self.adopt_policies(&response, &orders);
         self.marks.add(std::mem::take(&mut orders.marks));
         // Store the feature level before volumes are admitted, because they may hold S3 needles
         // that it protects.
@@ -290,10 +290,14 @@ impl Reporter {
     }
 
     /// Adopts the settings of a response that are kept only in memory.
-    fn adopt_policies(&self, orders: &Orders) {
+    fn adopt_policies(&self, response: &HeartbeatAnswer, orders: &Orders) {
         let shared = self.context.store.shared();
         let period = Duration::from_secs(orders.keep_deleted_secs);
         shared.retention.heard(self.master.to_string(), period);
+        shared.tombstones.follow_level(orders.feature_level);
+        if response.is_leader {
+            shared.tombstones.note_keys_below(self.keys_below);
+        }
         self.context.masters.access.heard(self.master.to_string(), orders);
     }
 

@@ -7,7 +7,7 @@
 //! - [`open`]: creation and crash recovery.
 //! - [`map`]: needle locations in memory. [`records`]: scans of a volume file.
 //! - [`compact`], [`scrub`], [`check`], [`expiry`]: vacuum, verification and expiry.
-//! - `wrong_cookies`: guessed links.
+//! - [`tombstones`]: what a volume remembers of deleted keys. `wrong_cookies`: guessed links.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 //! - `wear`: repairs of bad sectors, and of a damaged index or header.
 //! - `displaced`: files that were removed or replaced while they were open.
@@ -42,6 +42,7 @@ pub mod salvage;
 pub mod scrub;
 pub(crate) mod space;
 pub(crate) mod staged_files;
+pub mod tombstones;
 mod tracked;
 pub mod verified;
 pub mod volume;

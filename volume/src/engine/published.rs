@@ -10,9 +10,10 @@ use dulse_shared::id::{Cookie, LogIndex, NeedleKey};
 
 use super::{
     counters::Counters,
-    log::ExistingVersion,
+    log::{ExistingVersion, sidecar::FileFacts},
     map::{Entry, NeedleMap},
     open::Files,
+    tombstones::DeletedKeys,
     verified::Place,
 };
 use crate::{
@@ -39,6 +40,7 @@ pub struct Published {
     /// The offset from which records were written by dulse, and so have checksums over header and
     /// metadata.
     pub(super) own_from: u64,
+    pub(super) deleted: DeletedKeys,
     pub(super) map: NeedleMap,
     pub(super) counters: Counters,
     /// The needles that have a newer, uncommitted version in the file. Only replicated volumes
@@ -85,9 +87,9 @@ impl Located {
     }
 
     /// Whether `cookie`, from the record's header, may have been overwritten by zeros. No checksum
-    /// shows that in an imported or restored record.
+    /// shows that in an imported or restored record, or in a tombstone that a compaction could not read.
     pub(crate) fn is_erased(&self, cookie: Cookie) -> bool {
-        cookie == Cookie(0) && !self.is_own
+        cookie == Cookie(0) && (!self.is_own || self.size == RowSize::Tombstone)
     }
 
     /// The body length according to the index; 0 for a tombstone.
@@ -102,7 +104,7 @@ impl Published {
         files: &Files,
         end: u64,
         log_end: LogIndex,
-        own_from: u64,
+        facts: FileFacts,
         map: NeedleMap,
         counters: Counters,
     ) -> Self {
@@ -111,7 +113,20 @@ impl Published {
         let revision = superblock.compaction_revision;
         let repair_end = 0;
         let newer = HashMap::new();
-        Self { dat, superblock, revision, end, repair_end, log_end, own_from, map, counters, newer }
+        let FileFacts { own_from, deleted, .. } = facts;
+        Self {
+            dat,
+            superblock,
+            revision,
+            end,
+            repair_end,
+            log_end,
+            own_from,
+            deleted,
+            map,
+            counters,
+            newer,
+        }
     }
 
     /// The number of keys in the map, tombstones included.
@@ -133,6 +148,11 @@ impl Published {
     /// The highest key below `bound`; 0 if there is none.
     pub fn max_key_below(&self, bound: u64) -> u64 {
         self.map.max_key_below(bound)
+    }
+
+    /// The highest key whose tombstone a compaction has dropped; 0 if there is none.
+    pub fn key_floor(&self) -> u64 {
+        self.deleted.floor
     }
 
     /// Whether the file holds a newer version of a needle that is not committed yet.
@@ -160,11 +180,6 @@ impl Published {
     pub(crate) fn keys_from(&self, first: NeedleKey) -> (Vec<NeedleKey>, Option<NeedleKey>) {
         let piece = self.piece(first);
         (piece.entries.into_iter().map(|(key, _)| key).collect(), piece.next)
-    }
-
-    /// Whether `key` has a committed record or tombstone.
-    pub(crate) fn has_key(&self, key: NeedleKey) -> bool {
-        self.locate(key).is_some()
     }
 
     pub(super) fn locate(&self, key: NeedleKey) -> Option<Located> {

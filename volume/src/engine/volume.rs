@@ -34,6 +34,7 @@ use super::{
     records::Scanner,
     retention::Retention,
     scrub::ScrubBook,
+    tombstones::TombstonePolicy,
     tracked::Tracked,
     verified::VerificationLocks,
 };
@@ -68,6 +69,7 @@ pub struct Shared {
     /// The lease for reads of replicated volumes.
     pub lease: Lease,
     pub retention: Retention,
+    pub tombstones: TombstonePolicy,
 }
 
 /// What the conditions of all volumes in a directory depend on, as of one moment.
@@ -348,13 +350,13 @@ pub(crate) fn needs_repair(volume: &Volume) -> bool {
 /// Builds the report from `surroundings` and from fields that make the volume dirty when they
 /// change. A change of anything else would not reach the masters promptly.
 pub(crate) fn report_in(volume: &Volume, surroundings: Surroundings) -> VolumeReport {
-    let (revision, end, size_bytes, log_end, counters) = {
-        let Published { dat, revision, end, repair_end, log_end, counters, .. } =
+    let (revision, end, size_bytes, log_end, counters, kept_bytes) = {
+        let Published { dat, revision, end, repair_end, log_end, counters, deleted, .. } =
             &*volume.published();
         // An interrupted repair needs space only for the records that it has not stored yet.
         let stored_end = *end.max(repair_end);
         let size_bytes = dat.stub().map_or(stored_end, |stub| stub.stored_offset(stored_end));
-        (*revision, *end, size_bytes, *log_end, *counters)
+        (*revision, *end, size_bytes, *log_end, *counters, deleted.kept_bytes())
     };
     let config = volume.config();
     let framing = volume.superblock.first_needle_offset().as_bytes();
@@ -370,7 +372,7 @@ pub(crate) fn report_in(volume: &Volume, surroundings: Surroundings) -> VolumeRe
         live_needles: counters.live_needles,
         live_bytes: counters.live_bytes,
         garbage_needles: counters.garbage_needles,
-        garbage_bytes: end.saturating_sub(framing).saturating_sub(counters.live_bytes),
+        garbage_bytes: end.saturating_sub(framing + kept_bytes).saturating_sub(counters.live_bytes),
         compaction_revision: revision,
         modified_at_secs: counters.modified_at_secs,
         log_end,

@@ -1,7 +1,7 @@
 //! The volume information file, `.vif`: JSON beside each volume file.
 //!
-//! It is parsed leniently, because only the index's offset width matters. It is always written in
-//! one fixed layout.
+//! It is parsed leniently, because only the index's offset width and a backup's key floor matter. A
+//! server always writes it in one fixed layout.
 
 use serde_json::Value;
 
@@ -17,6 +17,19 @@ pub fn offset_width(text: &[u8]) -> Option<OffsetWidth> {
         value => value.as_u64()?,
     };
     OffsetWidth::from_number(width)
+}
+
+/// Reads the key floor from the text of a `.vif` file. Only that of a backup, which has no sidecar, may
+/// have one.
+pub(crate) fn key_floor(text: &[u8]) -> Option<u64> {
+    serde_json::from_slice::<Value>(text).ok()?.get("keyFloor")?.as_u64()
+}
+
+/// The `.vif` text for a volume in a backup.
+pub fn encode_for_backup(width: OffsetWidth, key_floor: u64) -> String {
+    let width = width.as_number();
+    let floor = if key_floor > 0 { format!(r#", "keyFloor": {key_floor}"#) } else { String::new() };
+    format!("{{\"bytesOffset\": {width}{floor}}}\n")
 }
 
 /// Whether `text` is not JSON, or names another width than the index has.
@@ -48,6 +61,14 @@ pub fn encode(width: OffsetWidth, expire_at_secs: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_keeps_its_format_with_and_without_a_key_floor() {
+        let with_floor = include_str!("../../../tests/fixtures/backup-key-floor-1.vif");
+        assert_eq!(encode_for_backup(OffsetWidth::Four, 4711), with_floor);
+        assert_eq!(key_floor(with_floor.as_bytes()), Some(4711));
+        assert_eq!(encode_for_backup(OffsetWidth::Five, 0), "{\"bytesOffset\": 5}\n");
+    }
 
     #[test]
     fn the_offset_width_is_read_among_other_fields_and_an_invalid_one_is_ignored() {

@@ -25,7 +25,7 @@ fn encode(encoder: &mut DescriptorEncoder, store: &Store) -> std::fmt::Result {
     encode_gauge(encoder, "live_bytes", help, sum(|report| report.live_bytes))?;
     let help = "Size of overwritten and deleted needles, which a vacuum reclaims";
     encode_gauge(encoder, "garbage_bytes", help, sum(|report| report.garbage_bytes))?;
-    let help = "Bytes in volume files that belong to no needle, excluding preallocated zeros";
+    let help = "Bytes in volume files that belong to no needle, such as the tombstones that a vacuum has kept, excluding preallocated zeros";
     encode_gauge(encoder, "overhead_bytes", help, sum(VolumeReport::overhead_bytes))?;
     let read_only = Condition::ALL.into_iter().filter(|condition| !condition.is_assigned());
     let count = |condition| reports.iter().filter(|r| r.condition == condition).count() as u64;

@@ -26,6 +26,7 @@ use crate::{
         needle_data::NeedleData,
         open::Opener,
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::{Shared, Volume},
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
@@ -50,6 +51,7 @@ pub(crate) fn open(disk: &SimulatedDisk, clock: &Clock) -> (Store, UnboundedRece
         outbox,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     let opener = Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four };
     let store = Store::open(dirs.unwrap(), opener).unwrap();

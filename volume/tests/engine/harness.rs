@@ -30,6 +30,7 @@ use dulse_volume::{
         metrics::EngineMetrics,
         open::{Files, OpenError, Opener, read_sidecar, stray_names},
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::{Shared, Volume},
     },
     format::{Needle, NeedleMeta, NewNeedle, OffsetWidth, RowSize},
@@ -122,6 +123,7 @@ pub fn opener_at(clock: Clock) -> Opener {
         outbox: Outbox::new().0,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four }
 }

@@ -25,7 +25,7 @@ use dulse_volume::{
     disk::{Disk, RealDisk, open_data_dirs},
     engine::{
         clock_trust::ClockTrust, lease::Lease, log::Outbox, metrics::EngineMetrics, open::Opener,
-        retention::Retention, volume::Shared,
+        retention::Retention, tombstones::TombstonePolicy, volume::Shared,
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
     http::{HttpSettings, PublicPort},
@@ -102,6 +102,7 @@ pub fn open_store(dir: &Path, clock: Clock) -> Store {
         outbox: Outbox::new().0,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     let default_width = OffsetWidth::Four;
     let opener = Opener { shared: Arc::new(shared), default_width };

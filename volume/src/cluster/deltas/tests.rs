@@ -36,6 +36,7 @@ use crate::{
         metrics::EngineMetrics,
         open::Opener,
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::{Shared, Volume},
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
@@ -74,6 +75,7 @@ fn open_store(dir: DataDir) -> Store {
         outbox: Outbox::new().0,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     let opener = Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four };
     let store = Store::open(vec![dir], opener).unwrap();

@@ -33,6 +33,7 @@ use crate::{
         metrics::EngineMetrics,
         open::Opener,
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::{Shared, Volume},
     },
     erasure::{BaseReader, BaseRow, Descriptor, PAGE_BYTES, seal},
@@ -61,6 +62,7 @@ fn opener(clock: Clock) -> Opener {
         outbox: Outbox::new().0,
         lease: Lease::default(),
         retention: Retention::default(),
+        tombstones: TombstonePolicy::default(),
     };
     Opener { shared: Arc::new(shared), default_width: OffsetWidth::Four }
 }

@@ -5,3 +5,4 @@ mod deleted;
 mod memory;
 mod reads;
 mod storage;
+mod tombstones;

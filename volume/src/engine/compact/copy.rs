@@ -1,8 +1,8 @@
 //! Writes the new files of a compaction.
 //!
-//! First the live needles are copied in file order; garbage is not read, and tombstones are
-//! dropped. Records that were appended meanwhile are then copied verbatim, in rounds, the last one
-//! with writes blocked. Each round is read back from the disk before the next begins.
+//! First the live needles are copied in file order; garbage is not read. Recent tombstones follow.
+//! Records that were appended meanwhile are then copied verbatim, in rounds, the last one with
+//! writes blocked. Each round is read back from the disk before the next begins.
 
 use std::{
     io::{self, IoSlice},
@@ -26,6 +26,7 @@ use crate::{
         },
         map::{Entry, NeedleMap},
         records::{LiveEntry, Scanned, Scanner, live_entries},
+        tombstones::DeletedKeys,
         volume::Volume,
     },
     erasure::UNAVAILABLE,
@@ -56,6 +57,7 @@ pub(super) struct Copy<'a> {
     /// The number of needles that were deleted because they had expired.
     pub(super) expired: u64,
     own_from: Option<u64>,
+    pub(super) deleted: DeletedKeys,
     /// The offset up to which the old file has been copied. `copied_index` is the matching log
     /// index.
     pub(super) copied_to: u64,
@@ -134,6 +136,7 @@ impl<'a> Copy<'a> {
             log: LogStart { offset: first, index },
             expired: 0,
             own_from: None,
+            deleted: DeletedKeys { floor: volume.published().deleted.floor, kept_tombstones: 0 },
             copied_to,
             copied_index: index,
             is_primary,
@@ -157,7 +160,17 @@ impl<'a> Copy<'a> {
         let checkpoint = Checkpoint::covering(self.len, index, &self.idx, &counters, last_ts);
         let revision = self.superblock.compaction_revision;
         let own_from = self.own_from.unwrap_or(self.len);
-        FileFacts { revision, own_from, log: self.log, checkpoint }
+        FileFacts { revision, own_from, log: self.log, checkpoint, deleted: self.deleted }
+    }
+
+    /// Starts the log at the end of the new file. The records from `start` on were made by this
+    /// compaction, and are verified.
+    pub(super) fn begin_log_after_own_records(&mut self, start: u64) {
+        if start < self.len {
+            self.own_from.get_or_insert(start);
+        }
+        self.round = RoundDigest { from: self.len, ..RoundDigest::default() };
+        self.log.offset = self.len;
     }
 
     /// Copies the live needles among the records that existed when the compaction began.

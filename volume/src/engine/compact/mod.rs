@@ -4,7 +4,7 @@
 //! - `run`: the sequence of steps. `error`: why one fails.
 //! - `copy`: writes the new files, and verifies them from the disk.
 //! - `switch`: a stub as the new file.
-//! - `keep`: saves the deleted files that it drops.
+//! - `keep`: saves the deleted files that it drops. `tombstones`: keeps their recent tombstones.
 //! - `swap`: replaces the old files, safely against a crash at any point. `marker`: its commit
 //!   point.
 
@@ -16,6 +16,7 @@ mod marker;
 mod run;
 mod swap;
 mod switch;
+mod tombstones;
 
 pub use error::CompactionError;
 pub(crate) use expired::{delete_expired, expired_bytes};

@@ -25,9 +25,11 @@ use crate::{
         base::{base_of, may_switch},
         displaced::is_displaced,
         log::Log,
+        tombstones::keeps_tombstones,
         volume::Volume,
     },
     erasure::{BaseReader, ROW_BYTES},
+    format::TOMBSTONE_LEN,
 };
 
 /// The maximum bytes left for a compaction's last round of copying, which blocks writes for a few
@@ -156,11 +158,21 @@ pub(crate) fn rewrite(
     compacted
 }
 
-/// The size of the files that a compaction would write now.
+/// The size of the files that a compaction would write now, if it kept every tombstone. Those of the
+/// collection `s3` are left out, because nearly all of them are dropped.
 pub(crate) fn compacted_bytes(volume: &Volume) -> u64 {
-    let counters = volume.published().counters;
+    let (counters, keys) = {
+        let published = volume.published();
+        (published.counters, published.keys() as u64)
+    };
+    let tombstones = if keeps_tombstones(volume) && !volume.collection().is_s3() {
+        keys.saturating_sub(counters.live_needles)
+    } else {
+        0
+    };
     let framing = volume.superblock.first_needle_offset().as_bytes();
-    framing + counters.live_bytes + counters.live_needles * volume.width.row_len() as u64
+    let index_bytes = (counters.live_needles + tombstones) * volume.width.row_len() as u64;
+    framing + counters.live_bytes + tombstones * TOMBSTONE_LEN as u64 + index_bytes
 }
 
 /// Reserves disk space for the compaction's output. The claim does not cover concurrent writes,
@@ -192,6 +204,7 @@ fn copy_and_swap(
         Output::Compacted | Output::Decoded => copy.copy_live(pace)?,
         Output::Stub(base) => copy.take_base(base)?,
     }
+    copy.keep_tombstones(pace)?;
     keeper.keep(copy.copied_to, pace)?;
     let mut rounds = 0;
     // Loop, because `announce` takes several syncs, during which much may be written.

@@ -88,6 +88,7 @@ impl Copy<'_> {
             end: self.len,
             log_end: published.log_end,
             own_from: facts.own_from,
+            deleted: facts.deleted,
             map: self.map,
             counters: Counters { modified_at_secs, ..self.counters },
             repair_end: 0,

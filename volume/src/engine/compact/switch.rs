@@ -8,7 +8,7 @@ use std::io;
 
 use dulse_shared::id::{NeedleKey, Ts};
 
-use super::{copy::Copy, error::CompactionError};
+use super::{copy::Copy, error::CompactionError, tombstones::ROWS_AT_ONCE};
 use crate::{
     disk::Stub,
     engine::{
@@ -17,11 +17,8 @@ use crate::{
         volume::Volume,
     },
     erasure::{BaseReader, BaseRow, Descriptor},
-    format::{CURRENT_VERSION, IndexRow, Offset, RowSize, encode_tombstone},
+    format::{CURRENT_VERSION, RowSize, encode_tombstone},
 };
-
-/// The number of index rows, and the maximum number of tombstones, in one write.
-const ROWS_AT_ONCE: usize = 8192;
 
 impl Copy<'_> {
     /// Makes the new file a stub of the erasure-coded `base`, with a tombstone for each needle that
@@ -70,33 +67,6 @@ impl Copy<'_> {
         }
         self.append_rows(rows.drain(..).map(|row| row.index_row()))?;
         self.write(&mut tombstones)
-    }
-
-    /// Reads the tombstones from `start` on back from the disk, and adds them to the new map and
-    /// index.
-    fn enter_tombstones(&mut self, start: u64) -> Result<(), CompactionError> {
-        let dat = self.dat.clone();
-        dat.sync_data()?;
-        dat.forget_cached(start..self.len)?;
-        let mut scanner = Scanner::new(&*dat, CURRENT_VERSION, start, start, self.len);
-        let mut rows = Vec::new();
-        while let Some(record) = scanner.advance()? {
-            let record = record.map_err(|_| CompactionError::Differs)?;
-            let offset = Offset::from_bytes(record.offset).ok_or(CompactionError::Differs)?;
-            let row = IndexRow { key: record.key, offset, size: RowSize::Tombstone };
-            self.enter(row);
-            rows.push(row);
-            if rows.len() == ROWS_AT_ONCE {
-                self.append_rows(rows.drain(..))?;
-            }
-        }
-        Ok(self.append_rows(rows.into_iter())?)
-    }
-
-    fn enter(&mut self, IndexRow { key, offset, size }: IndexRow) {
-        let entry = Entry { offset, size };
-        let before = self.map.insert(key, entry);
-        self.counters.moved(key, before, entry, CURRENT_VERSION);
     }
 }
 

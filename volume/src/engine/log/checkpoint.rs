@@ -186,7 +186,7 @@ impl Log {
         let published = volume.published();
         let revision = published.revision;
         let own_from = published.own_from;
-        FileFacts { revision, own_from, log: self.start, checkpoint }
+        FileFacts { revision, own_from, log: self.start, checkpoint, deleted: published.deleted }
     }
 
     /// Syncs the index file. A failed sync may have lost rows that the page cache still shows, so

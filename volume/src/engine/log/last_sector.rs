@@ -27,6 +27,11 @@ use crate::{
 
 const FILLER_BYTES: u64 = TOMBSTONE_LEN as u64;
 
+/// Whether `key` is among the highest ones, which fillers take.
+pub(in crate::engine) fn is_filler_key(key: NeedleKey) -> bool {
+    key.as_u64() > u64::MAX - u64::from(u32::MAX)
+}
+
 /// Makes room for an append if the log ends in a known bad sector. If that is not possible now, the
 /// append fails.
 pub(super) fn skip_bad_last_sector(log: &mut Log, volume: &Volume) {

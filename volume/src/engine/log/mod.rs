@@ -52,8 +52,8 @@ pub use self::{
     write::{Write, WriteError, Written},
 };
 pub(in crate::engine) use self::{
-    existing::ExistingVersion, fill::FillAhead, pending::Pending, progress::Progress,
-    repair::overwrite_record, thread::enqueue_all, volume_log::Log,
+    existing::ExistingVersion, fill::FillAhead, last_sector::is_filler_key, pending::Pending,
+    progress::Progress, repair::overwrite_record, thread::enqueue_all, volume_log::Log,
 };
 pub(crate) use self::{
     follow::{LogGap, LogPage, LogPosition, follow},

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::index_file::IndexFile;
 use crate::{
     disk::{Disk, VolumeName, durable_replace, is_bad_sector, read_small_file},
-    engine::counters::Counters,
+    engine::{counters::Counters, tombstones::DeletedKeys},
     replica::{EpochHistory, StoredStanding},
 };
 
@@ -58,6 +58,9 @@ pub struct FileFacts {
     #[serde(default)]
     pub log: LogStart,
     pub checkpoint: Checkpoint,
+    /// What the file's compactions have done with tombstones. It is absent below feature level 10.
+    #[serde(default, skip_serializing_if = "DeletedKeys::is_empty")]
+    pub deleted: DeletedKeys,
 }
 
 impl FileFacts {
@@ -258,7 +261,13 @@ mod tests {
         };
         let checkpoint = Checkpoint { dat_len: 96, idx_len: 32, ..Checkpoint::default() };
         let log = LogStart { offset: 8, index: LogIndex(0) };
-        let file = FileFacts { revision: 0, own_from: 8, log, checkpoint };
+        let file = FileFacts {
+            revision: 0,
+            own_from: 8,
+            log,
+            checkpoint,
+            deleted: DeletedKeys::default(),
+        };
         let mut sidecar = Sidecar::new(ClusterId::from(9), config, file);
         sidecar.history.begin(Epoch(1), LogIndex(0));
         sidecar
@@ -300,6 +309,17 @@ mod tests {
         let Found::Sidecar(sidecar) = Sidecar::decode(&bytes) else { panic!("it is valid") };
         assert_eq!(sidecar.standing, standing);
         assert_eq!(sidecar.encode().unwrap(), bytes);
+    }
+
+    #[test]
+    fn the_deleted_keys_keep_their_format() {
+        let bytes = with_checksum(
+            include_str!("../../../../tests/fixtures/sidecar-deleted-keys-1.json").trim_end(),
+        );
+        let mut expected = sidecar();
+        expected.file.deleted = DeletedKeys { floor: 4711, kept_tombstones: 2 };
+        assert_eq!(expected.encode().unwrap(), bytes);
+        assert_eq!(Sidecar::decode(&bytes), Found::Sidecar(Box::new(expected)));
     }
 
     #[test]

@@ -62,7 +62,13 @@ impl Snapshot {
             dat_len: log.end,
             idx_len: log.idx.len(),
             is_large: volume.width == OffsetWidth::Five,
-            file: FileFacts { revision, own_from, log: log.start, checkpoint },
+            file: FileFacts {
+                revision,
+                own_from,
+                log: log.start,
+                checkpoint,
+                deleted: published.deleted,
+            },
             log: log.replica.log().clone(),
             mended: log.repaired_records,
         };

@@ -19,8 +19,8 @@ use super::{
 };
 use crate::{
     engine::{
-        base::is_converting, moving::is_handing_over, space::are_uploads_paused, verified::Place,
-        volume::Volume,
+        base::is_converting, moving::is_handing_over, space::are_uploads_paused,
+        tombstones::is_at_or_below_floor, verified::Place, volume::Volume,
     },
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
@@ -104,11 +104,12 @@ impl Batch {
             stamp_after(Ts::next(wall_ns_for(volume, &write, existing), log.last_ts), uncommitted);
         let (bytes, size, cookie, written) = match write {
             Write::Put(needle) => {
-                if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
-                    return Err(WriteError::CookieMismatch);
-                }
+                check_cookie(volume, existing, needle.cookie, is_restore)?;
                 match (required, existing) {
                     (Some(PutCondition::Absent), Some(_)) => return Err(WriteError::Exists),
+                    (Some(PutCondition::Absent), None) if is_at_or_below_floor(volume, key) => {
+                        return Err(WriteError::Exists);
+                    }
                     (Some(PutCondition::Restore { seen }), _) => {
                         check_restore(volume, key, existing, seen)?;
                         self.check_offsets_remain(volume, needle.record_len()?)?;
@@ -166,6 +167,25 @@ impl Batch {
         self.end = end;
         Ok(offset)
     }
+}
+
+/// Fails if a put has another cookie than the version that it would replace. A restore may replace any
+/// tombstone, because a stranger's file may have taken the key, and been deleted since.
+fn check_cookie(
+    volume: &Volume,
+    existing: Option<ExistingVersion>,
+    cookie: Cookie,
+    is_restore: bool,
+) -> Result<(), WriteError> {
+    let Some(other) = existing.filter(|existing| existing.cookie != cookie) else { return Ok(()) };
+    if other.size == RowSize::Tombstone {
+        if is_restore {
+            return Ok(());
+        }
+        // The reader has counted a wrong cookie for a live needle, which a put reads first.
+        volume.shared.metrics.wrong_cookies.note();
+    }
+    Err(WriteError::CookieMismatch)
 }
 
 /// Fails if the needle was written since the restore looked at it, so that a concurrent upload wins.

@@ -70,7 +70,8 @@ impl Write {
 /// What a put requires of the needle that it would replace.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PutCondition {
-    /// The key has no record and no tombstone. Otherwise the put fails with [`WriteError::Exists`].
+    /// The key has no record and no tombstone, and is above the volume's floor. Otherwise the put fails
+    /// with [`WriteError::Exists`].
     Absent,
     /// The needle is still as a restore saw it. Otherwise the put fails with
     /// [`WriteError::NotFound`]. A full volume accepts such a put.
@@ -98,7 +99,7 @@ pub enum WriteError {
     /// The stored needle has a different cookie.
     #[error("the fid's cookie does not match the stored needle")]
     CookieMismatch,
-    /// The put was for a new needle, and the key has a record or a tombstone.
+    /// The put was for a new needle, and the key has a record or a tombstone, or may have had one.
     #[error("the fid has been used")]
     Exists,
     /// The volume's condition does not allow this write.

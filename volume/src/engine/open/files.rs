@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     disk::{
-        Disk, NoFile, OpenMode, RealDisk, Stub, VolumeFile, VolumeName, is_bad_sector,
+        DataDir, Disk, NoFile, OpenMode, RealDisk, Stub, VolumeFile, VolumeName, is_bad_sector,
         read_exact_at, read_small_file, staged_path, stub::is_damaged_header,
     },
     engine::log::{
@@ -351,6 +351,12 @@ pub(in crate::engine) fn width_in_vif(
         Err(error) if is_bad_sector(&error) => Ok(None),
         text => Ok(text?.and_then(|text| vif::offset_width(&text))),
     }
+}
+
+/// The key floor that a backup has recorded for a volume. An unreadable file has none.
+pub(super) fn floor_in_vif(dir: &DataDir, name: &VolumeName) -> u64 {
+    let text = read_small_file(&**dir.files(), &name.vif(dir.path()));
+    text.ok().flatten().and_then(|text| vif::key_floor(&text)).unwrap_or(0)
 }
 
 /// The offset width that passes `test`, unless both or neither do.

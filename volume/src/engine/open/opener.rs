@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::{
     damaged::{has_other_replicas, open_damaged},
     error::OpenError,
-    files::{Files, width_in_vif, write_denial},
+    files::{Files, floor_in_vif, width_in_vif, write_denial},
     leftovers::{remove_leftovers, stray_names},
     recover::{AFTER_FOREIGN, Recovered},
     sidecar::{read_sidecar, set_unreadable_sidecar_aside},
@@ -44,6 +44,7 @@ use crate::{
         obstacle::WriteBlocker,
         published::Published,
         scrub::ScrubBook,
+        tombstones::DeletedKeys,
         tracked::Tracked,
         verified::{Place, VerificationLocks},
         volume::{ServingState, Shared, Volume},
@@ -134,7 +135,8 @@ impl Opener {
             // The foreign records count as log record 0, so an empty replica never looks equal to
             // this one.
             let log = LogStart { offset: own_from, index: AFTER_FOREIGN };
-            let facts = FileFacts { own_from, log, ..FileFacts::default() };
+            let deleted = DeletedKeys { floor: floor_in_vif(dir, name), kept_tombstones: 0 };
+            let facts = FileFacts { own_from, log, deleted, ..FileFacts::default() };
             let config = unclaimed(name, &files.superblock, dir);
             Sidecar::new(ours.unwrap_or(ClusterId::from(0)), config, facts)
         });
@@ -288,7 +290,7 @@ impl Opener {
         disk.sync_dir(dir)?;
         let checkpoint = Checkpoint { dat_len: first, ..Checkpoint::default() };
         let log = LogStart { offset: first, index: LogIndex::default() };
-        let facts = FileFacts { revision: 0, own_from: first, log, checkpoint };
+        let facts = FileFacts { own_from: first, log, checkpoint, ..FileFacts::default() };
         let ttl_secs = config.ttl.duration().map(|ttl| ttl.as_secs());
         let mut sidecar = Sidecar::new(cluster, config, facts);
         sidecar.history.begin(sidecar.config.epoch, log.index);
@@ -314,7 +316,7 @@ impl Opener {
         let me = Member { server: dir.identity().server, run: self.shared.run };
         let log = LogExtent { history, begin: facts.log.index, end: next_index };
         let replica = Replica::recovered(me, &config, log);
-        let published = Published::opened(files, end, next_index, facts.own_from, map, counters);
+        let published = Published::opened(files, end, next_index, facts, map, counters);
         let served = ServingState::new(config.clone().into(), &replica, next_index);
         let dirty = &dir.dirty().flag_of(files.name.id);
         Arc::new(Volume {

@@ -9,7 +9,7 @@ use std::ops::Range;
 use dulse_shared::id::NeedleKey;
 
 use crate::{
-    engine::volume::Volume,
+    engine::{map::Entry, volume::Volume},
     format::{RowSize, record_len},
 };
 
@@ -17,7 +17,7 @@ use crate::{
 /// memory, at 24 bytes each.
 const MAX_ENTRIES: usize = 1 << 18;
 
-/// The key and location of a live needle, according to the map.
+/// The key and location of a live needle or a tombstone, according to the map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::engine) struct LiveEntry {
     pub(in crate::engine) offset: u64,
@@ -34,6 +34,21 @@ pub(in crate::engine) fn live_entries(
 ) -> Option<(Vec<LiveEntry>, u64)> {
     let mut picked = LowestOffsets { entries: Vec::new(), range, limit: MAX_ENTRIES };
     visit_live(volume, revision, |entry| picked.push(entry))?;
+    Some(picked.finish())
+}
+
+/// Like [`live_entries`], for the tombstones.
+pub(in crate::engine) fn tombstone_entries(
+    volume: &Volume,
+    revision: u16,
+    range: Range<u64>,
+) -> Option<(Vec<LiveEntry>, u64)> {
+    let mut picked = LowestOffsets { entries: Vec::new(), range, limit: MAX_ENTRIES };
+    visit_all(volume, revision, |key, entry| {
+        if entry.size == RowSize::Tombstone {
+            picked.push(LiveEntry { offset: entry.offset.as_bytes(), key, size: 0 });
+        }
+    })?;
     Some(picked.finish())
 }
 
@@ -62,6 +77,18 @@ pub(in crate::engine) fn visit_live(
     revision: u16,
     mut visit: impl FnMut(LiveEntry),
 ) -> Option<()> {
+    visit_all(volume, revision, |key, entry| {
+        if let RowSize::Live(size) = entry.size {
+            visit(LiveEntry { offset: entry.offset.as_bytes(), key, size });
+        }
+    })
+}
+
+fn visit_all(
+    volume: &Volume,
+    revision: u16,
+    mut visit: impl FnMut(NeedleKey, Entry),
+) -> Option<()> {
     let mut next = NeedleKey::new(1);
     while let Some(first) = next {
         let piece = volume.published().piece(first);
@@ -69,9 +96,7 @@ pub(in crate::engine) fn visit_live(
             return None;
         }
         for (key, entry) in piece.entries {
-            if let RowSize::Live(size) = entry.size {
-                visit(LiveEntry { offset: entry.offset.as_bytes(), key, size });
-            }
+            visit(key, entry);
         }
         next = piece.next;
     }

@@ -48,6 +48,12 @@ pub struct Scanned {
 }
 
 impl Scanned {
+    /// Whether a compaction has placed this tombstone, in a file whose log begins at `log_start`. It may
+    /// then be older than the records before it.
+    pub fn is_kept_tombstone(&self, log_start: u64) -> bool {
+        self.size == 0 && self.offset < log_start
+    }
+
     /// Describes a verified record. `tail_bytes` are the bytes that `tail` was parsed from.
     pub(super) fn new(
         offset: u64,

@@ -1,6 +1,6 @@
 //! Identifies the version of a corrupt record whose own timestamp is destroyed.
 //!
-//! Records keep their order in every replica. So a replica that has the record's successor has also
+//! Records keep their order in every replica, except for the tombstones that a compaction keeps. So a replica that has the record's successor has also
 //! had the record, as the needle's last version before that successor. So has a replica whose log
 //! agrees with this one's up to a later position.
 
@@ -32,13 +32,19 @@ pub(crate) struct Successor {
 
 /// The successor of the live needle `key`, if it has one. Blocks on the disk.
 pub(crate) fn successor_of(volume: &Volume, key: NeedleKey) -> Option<Successor> {
+    let log_start = volume.log().start.offset;
     let (found, end) = {
         let published = volume.published();
         (published.locate(key)?, published.end)
     };
     let from = found.offset + record_len(found.body_len(), volume.version());
     let mut scanner = Scanner::new(&*found.dat, volume.version(), 0, from, end).in_small_steps();
-    let record = scanner.search_in(from..end.min(from + MAX_DISTANCE_BYTES)).ok()??;
+    let mut first_from =
+        |from: u64| scanner.search_in(from..end.min(from + MAX_DISTANCE_BYTES)).ok()?;
+    let mut record = first_from(from)?;
+    if record.is_kept_tombstone(log_start) {
+        record = first_from(log_start)?;
+    }
     Some(Successor { key: record.key, ts: record.ts })
 }
 

@@ -134,7 +134,12 @@ impl ReceivedFiles<'_> {
             let range = self.range_of(row);
             let successor = match corrupt.last() {
                 Some(next) if next.range.start == range.end => next.successor,
-                _ => scanner.record_at(range.end)?.ok(),
+                _ => match scanner.record_at(range.end)?.ok() {
+                    Some(next) if next.is_kept_tombstone(start.offset) => {
+                        scanner.record_at(start.offset)?.ok()
+                    }
+                    next => next,
+                },
             };
             let key = row.key;
             let body_len = row.size.body_len();

@@ -24,6 +24,7 @@ use crate::{
         metrics::EngineMetrics,
         open::Opener,
         retention::Retention,
+        tombstones::TombstonePolicy,
         volume::Shared,
         wear::verify_index,
     },
@@ -56,6 +57,7 @@ impl Source {
             outbox: Outbox::new().0,
             lease: Lease::default(),
             retention: Retention::default(),
+            tombstones: TombstonePolicy::default(),
         };
         let config = VolumeConfig {
             id: VolumeId::new(1).unwrap(),
