@@ -112,6 +112,49 @@ fn a_link_takes_one_upload_within_its_limits() {
 }
 
 #[test]
+fn a_link_with_a_type_drops_a_name_of_another_type() {
+    let key = Key::new();
+    let server = key.on(Server::builder()).start();
+    // Uploads with this end of the path and this disposition, and returns that of a download.
+    let served = |query: &str, end: &str, disposition: &str, is_form: bool| {
+        let (fid, url) = link(&server, query);
+        let url = url.replace(&fid, &format!("{}{end}", fid.replace(',', "/")));
+        let disposition = format!("form-data; {disposition}");
+        let upload = || {
+            if !is_form {
+                let headers = [("Content-Type", "image/x"), ("Content-Disposition", &disposition)];
+                return send(Method::PUT, &url, &headers, b"MZ".to_vec());
+            }
+            let form = format!(
+                "--b\r\nContent-Disposition: {disposition}\r\nContent-Type: image/x\r\n\r\nMZ\r\n--b--\r\n"
+            );
+            let headers = [("Content-Type", "multipart/form-data; boundary=b")];
+            send(Method::POST, &url, &headers, form.into())
+        };
+        assert_eq!([upload().status, upload().status], [201, 204], "{url} {disposition}");
+        get(&format!("{}/{fid}", server.volume_url())).header("content-disposition")
+    };
+
+    for (end, disposition) in [("/update.exe", ""), (".exe", ""), ("", "name=update.exe")] {
+        assert_eq!(served("type=image/*", end, disposition, false), None, "{end}{disposition}");
+    }
+    for is_form in [false, true] {
+        let named = |query, name| served(query, "", &format!("name=file; {name}"), is_form);
+        for name in [
+            "filename=update.exe",
+            "filename=a.png.exe",
+            "filename=\"update.exe.\"",
+            "filename=a.png; filename*=utf-8''update%2Eexe",
+            "filename=\"=?utf-8?B?dXBkYXRlLmV4ZQ==?=\"",
+        ] {
+            assert_eq!(named("type=image/*", name), None, "{name}");
+        }
+        assert_eq!(named("type=image/*", "filename=a.JPG").unwrap(), "inline; filename=a.JPG");
+        assert_eq!(named("expires=1m", "filename=a.exe").unwrap(), "inline; filename=a.exe");
+    }
+}
+
+#[test]
 fn a_link_that_cannot_be_honoured_is_refused() {
     let key = Key::new();
     let server = key.on(Server::builder()).start();

@@ -36,6 +36,17 @@ impl MediaRanges {
         };
         self.0.iter().any(|range| range.0 == kind && (range.1 == "*" || range.1 == subtype))
     }
+
+    /// Whether a file name has no extension, or one of a type among the ranges.
+    pub fn admit_name(&self, name: &str) -> bool {
+        match name.rsplit_once('.') {
+            Some((_, extension)) => {
+                mime_guess::from_ext(extension).iter_raw().any(|known| self.admit(known))
+            }
+            // Browsers decode percent signs and MIME encoded words, which could hide an extension.
+            None => !name.contains('%') && !name.contains("=?"),
+        }
+    }
 }
 
 fn type_and_subtype(text: &str) -> Option<(String, String)> {
@@ -91,6 +102,19 @@ mod tests {
         assert!(!lists.iter().any(|list| ranges.admit(list)));
         for invalid in ["", "*/*", "image", ".png", "image/svg xml", "image/png,"] {
             assert!(invalid.parse::<MediaRanges>().is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn a_name_is_admitted_only_if_no_browser_saves_it_as_another_type() {
+        let ranges: MediaRanges = "image/*,text/x-markdown".parse().unwrap();
+        for admitted in ["", "photo", "a.exe.JPG", "100%.png", "notes.md"] {
+            assert!(ranges.admit_name(admitted), "{admitted}");
+        }
+        for refused in
+            ["a.png.exe", "a.exe.", "a.exe ", ".profile", "a%2Eexe", "a =?utf-8?Q?=2Eexe?="]
+        {
+            assert!(!ranges.admit_name(refused), "{refused}");
         }
     }
 }

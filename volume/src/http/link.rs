@@ -45,17 +45,22 @@ pub(super) fn of(request: &Parts) -> Option<&UploadLink> {
 }
 
 /// Checks what would be stored. Gzip data could expand far past the link's size.
-pub(super) fn check_file(request: &Parts, file: &FileInfo) -> Result<(), Problem> {
+///
+/// Drops a name of another type than the link's, because a browser saves a download under its name.
+pub(super) fn check_file(request: &Parts, file: &mut FileInfo) -> Result<(), Problem> {
     let Some(link) = of(request) else { return Ok(()) };
     if file.is_gzipped {
         return Err(refusal("cannot have Content-Encoding: gzip"));
     }
-    match &link.types {
-        Some(types) if !types.admit(&String::from_utf8_lossy(&file.mime)) => Err(refusal(
-            &format!("must have the type {types}, and this has {:?}", excerpt(&file.mime)),
-        )),
-        _ => Ok(()),
+    let Some(types) = &link.types else { return Ok(()) };
+    if !types.admit(&String::from_utf8_lossy(&file.mime)) {
+        let given = excerpt(&file.mime);
+        return Err(refusal(&format!("must have the type {types}, and this has {given:?}")));
     }
+    if !types.admit_name(&String::from_utf8_lossy(&file.name)) {
+        file.name.clear();
+    }
+    Ok(())
 }
 
 pub(super) fn already_used() -> Problem {

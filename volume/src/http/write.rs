@@ -80,7 +80,7 @@ async fn store(
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
     let (mut upload, reservation) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
-    link::check_file(request, &upload.info)?;
+    link::check_file(request, &mut upload.info)?;
     let file_len = upload.inspect().await?;
     // A gateway's manifest lists chunks that it has just written, so it needs no check.
     if options.is_chunk_manifest && state.caller != Caller::Gateway {
