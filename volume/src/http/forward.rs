@@ -247,7 +247,7 @@ pub(super) async fn read_from_holder(
         let response = await_failover(state, request).await;
         return response.map(Some).ok_or_else(|| Problem::new(Code::VolumeUnavailable, text));
     };
-    if let Some(fid) = fid_of(request).filter(|_| response.status().is_success()) {
+    if let Some(fid) = fid_of(request).filter(|_| has_found(&response)) {
         state.holders.note(fid.volume, server, state.settings.clock.boot());
     }
     Ok(Some(response))
@@ -276,7 +276,7 @@ async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option
             responses.push(ask_others(state, request, std::iter::once(server.clone())));
         }
         while let Some(response) = responses.next().await {
-            if let Some((server, response)) = response.filter(|(_, it)| it.status().is_success()) {
+            if let Some((server, response)) = response.filter(|(_, it)| has_found(it)) {
                 state.holders.note(volume, server, state.settings.clock.boot());
                 return Some(response);
             }
@@ -348,6 +348,11 @@ pub(super) fn lacks_volume(response: &Response) -> bool {
         && response.headers().contains_key(header::CONTENT_TYPE)
 }
 
+/// Whether a response to a read is a success, or the verdict on a condition or a range.
+fn has_found(response: &Response) -> bool {
+    matches!(response.status().as_u16(), 200..300 | 304 | 412 | 416)
+}
+
 /// Serves a needle that is corrupt here from another replica.
 pub(super) async fn read_around_corruption(
     state: &PublicPort,
@@ -384,7 +389,7 @@ async fn first_success(
     servers: impl Iterator<Item = ServerPorts>,
 ) -> Option<Response> {
     let (_, response) = ask_others(state, request, servers).await?;
-    response.status().is_success().then_some(response)
+    has_found(&response).then_some(response)
 }
 
 /// Tries the servers in turn. Returns the first response that is not a server error, and its
