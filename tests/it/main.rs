@@ -18,6 +18,7 @@ mod backup;
 mod bad_requests;
 mod bad_starts;
 mod benchmark;
+mod caches;
 mod capacity;
 mod change_feed;
 mod client_library;

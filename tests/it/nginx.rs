@@ -61,6 +61,15 @@ impl Nginx {
         eventually("nginx listens", Duration::from_secs(30), || TcpStream::connect(&address).ok());
         Some(nginx)
     }
+
+    /// A proxy that caches every response that it may. `X-Cache: HIT` marks one from the cache.
+    pub fn caching(upstream: &str) -> Option<Self> {
+        let directives = "proxy_cache files; proxy_cache_valid any 1h; proxy_cache_revalidate on;
+            proxy_set_header Host $http_host;
+            proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+            add_header X-Cache $upstream_cache_status always;";
+        Self::start(upstream, directives)
+    }
 }
 
 impl Drop for Nginx {

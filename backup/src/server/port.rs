@@ -12,7 +12,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use dulse_s3::{Gateway, GatewayConfig, KeyFile, Keys, PortConfig, S3Port};
 use dulse_shared::{
-    net::{gateway::Caller, server::Answer},
+    net::{caching::make_private, gateway::Caller, server::Answer},
     wire::{Code, Problem},
 };
 use dulse_volume::http::archive::ArchivePort;
@@ -63,7 +63,9 @@ impl BackupPort {
             return self.s3.answer(request).await;
         }
         if basic.is_some_and(|given| digest(&SHA256, &given).as_ref() == self.credential.as_ref()) {
-            return self.fids.answer(request).await;
+            let mut response = self.fids.answer(request).await;
+            make_private(response.headers_mut());
+            return response;
         }
         let text = "wrong or missing credential: use the BACKUP_FID_URL that `dulse backup \
                     serve` printed";

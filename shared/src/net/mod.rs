@@ -4,6 +4,7 @@ pub mod address;
 pub mod admin_key;
 pub mod batcher;
 pub mod body_budget;
+pub mod caching;
 pub mod cluster_identity;
 pub mod cluster_secret;
 mod cluster_trust;

@@ -27,16 +27,17 @@ pub fn is_browsers_whole_read(method: &Method, request: &HeaderMap) -> bool {
 /// Whether a content type is text, JSON, JavaScript or SVG.
 pub fn is_textual(content_type: &[u8]) -> bool {
     let essence = content_type.split(|byte| *byte == b';').next().unwrap_or_default();
-    let essence = essence.trim_ascii().to_ascii_lowercase();
-    essence.starts_with(b"text/")
-        || [&b"json"[..], b"javascript", b"/svg+xml"].iter().any(|end| essence.ends_with(end))
+    let essence = essence.trim_ascii();
+    let ends_with =
+        |end: &[u8]| essence[essence.len().saturating_sub(end.len())..].eq_ignore_ascii_case(end);
+    essence.get(..5).is_some_and(|start| start.eq_ignore_ascii_case(b"text/"))
+        || [&b"json"[..], b"javascript", b"/svg+xml"].into_iter().any(ends_with)
 }
 
 /// Marks a browser's response as gzip. It offers no ranges, because a cache would cut them from the
 /// compressed bytes.
 pub fn mark_as_gzip(response: &mut HeaderMap) {
     response.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    response.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
     response.remove(header::ACCEPT_RANGES);
 }
 

@@ -238,6 +238,7 @@ fn files_are_served_as_they_were_stored_and_never_corrupt() {
     let served = Served::start(dir.path(), None);
 
     let response = served.read_fid(&notes, &[]);
+    assert_eq!(response.header("cache-control").as_deref(), Some("private"));
     assert_eq!(response.text(), "some notes");
     assert_eq!(response.header("content-disposition").unwrap(), headers[0].1);
     assert_eq!(response.header("seaweed-shape").unwrap(), "round");

@@ -55,11 +55,7 @@ fn only_a_browsers_whole_read_of_text_is_gzip() {
 #[test]
 fn a_cache_never_gives_one_client_the_encoding_of_another() {
     let server = Server::builder().start();
-    let Some(nginx) =
-        Nginx::start(&server.volume_url(), "proxy_cache files; proxy_cache_valid 1h;")
-    else {
-        return;
-    };
+    let Some(nginx) = Nginx::caching(&server.volume_url()) else { return };
     let data = text(1, 300_000);
     for is_browser_first in [true, false] {
         let file = assign(&server);

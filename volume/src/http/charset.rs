@@ -10,24 +10,24 @@ use axum::{
 
 use super::query::Query;
 
+/// Whether a browser gets this content type with a charset added.
+pub(super) fn is_unstated_in(content_type: &[u8]) -> bool {
+    // HTML and XML declare their own charset, which a header would override.
+    content_type.get(..5).is_some_and(|start| start.eq_ignore_ascii_case(b"text/"))
+        && !["html", "xml", "charset", ","].iter().any(|word| contains(content_type, word))
+}
+
 /// Whether `response` shows a browser a text of which nothing states the charset.
 pub(super) fn is_missing(request: &Parts, response: &Response) -> bool {
-    let text_of = |headers: &HeaderMap, name| {
-        let value = headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-        value.unwrap_or_default().to_ascii_lowercase()
-    };
     let content_type = response.headers().get(header::CONTENT_TYPE);
-    let start = content_type.and_then(|value| value.as_bytes().get(..5));
-    if !start.is_some_and(|start| start.eq_ignore_ascii_case(b"text/")) {
-        return false;
-    }
-    let content_type = text_of(response.headers(), header::CONTENT_TYPE);
-    // HTML and XML declare their own charset, which a header would override.
-    let is_open = !["html", "xml", "charset", ","].iter().any(|word| content_type.contains(word));
-    is_open
+    request.headers.get(header::ACCEPT).is_some_and(|it| contains(it.as_bytes(), "text/html"))
+        && content_type.is_some_and(|it| is_unstated_in(it.as_bytes()))
         && (&request.method, response.status()) == (&Method::GET, StatusCode::OK)
-        && text_of(&request.headers, header::ACCEPT).contains("text/html")
         && Query::new(request.uri.query()).value("response-content-type").is_none()
+}
+
+fn contains(text: &[u8], word: &str) -> bool {
+    text.windows(word.len()).any(|window| window.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 pub(super) fn add_utf8(headers: &mut HeaderMap) {
@@ -36,6 +36,5 @@ pub(super) fn add_utf8(headers: &mut HeaderMap) {
             HeaderValue::try_from([stored.as_bytes(), b"; charset=utf-8"].concat())
     {
         headers.insert(header::CONTENT_TYPE, declared);
-        headers.append(header::VARY, HeaderValue::from_static("Accept"));
     }
 }

@@ -9,11 +9,15 @@ use std::borrow::Cow;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use dulse_shared::{
     form::{OCTET_STREAM, disposition, type_of_extension},
-    net::conditional::{Validators, http_date},
+    net::{
+        caching::Vary,
+        conditional::{Validators, http_date},
+        stored_gzip::is_textual,
+    },
     wire::{Code, Problem},
 };
 
-use super::{needle_path::NeedlePath, pair_headers::add_pairs, query::Query};
+use super::{charset, needle_path::NeedlePath, pair_headers::add_pairs, query::Query};
 use crate::format::NeedleMeta;
 
 /// The initial capacity of a header map, enough for a typical response.
@@ -99,7 +103,9 @@ impl HeaderInputs<'_> {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
         add_pairs(&self.meta.pairs, &mut headers);
         headers.insert(header::ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
-        headers.insert(header::CONTENT_TYPE, self.content_type());
+        let content_type = self.content_type();
+        self.add_vary(content_type.as_bytes(), &mut headers);
+        headers.insert(header::CONTENT_TYPE, content_type);
         self.add_disposition(&mut headers);
         self.add_validators(&mut headers);
         self.override_by_query(&mut headers);
@@ -109,11 +115,13 @@ impl HeaderInputs<'_> {
         headers
     }
 
-    /// The headers of a 304 response.
-    pub(super) fn headers_without_content(&self) -> HeaderMap {
-        let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
-        self.add_validators(&mut headers);
-        headers
+    /// Adds `Vary`. It depends neither on the request nor on whether dulse has compressed the needle.
+    fn add_vary(&self, content_type: &[u8], headers: &mut HeaderMap) {
+        if charset::is_unstated_in(content_type) {
+            const { Vary::by("Accept-Encoding, Accept") }.add_to(headers);
+        } else if self.meta.is_gzipped || is_textual(content_type) {
+            Vary::ACCEPT_ENCODING.add_to(headers);
+        }
     }
 
     fn add_validators(&self, headers: &mut HeaderMap) {

@@ -5,6 +5,7 @@
 //! converts the errors of the lower layers. `archive` serves the same reads from a backup's files.
 
 pub mod archive;
+mod audience;
 mod byte_ranges;
 mod changes;
 mod charset;

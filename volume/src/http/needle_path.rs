@@ -44,6 +44,12 @@ impl From<NeedlePathError> for Problem {
     }
 }
 
+/// Whether a path begins with a digit, as that of a needle does unless it has extra slashes or
+/// escapes. No other route does.
+pub(super) fn begins_with_volume(path: &str) -> bool {
+    path.as_bytes().get(1).is_some_and(u8::is_ascii_digit)
+}
+
 /// Percent-decodes a path, and borrows it if nothing is encoded.
 pub(super) fn decode(path: &str) -> Result<Cow<'_, str>, NeedlePathError> {
     percent_decode_str(path).decode_utf8().map_err(|_| NeedlePathError::Encoding(path.to_owned()))

@@ -23,7 +23,7 @@ use dulse_shared::{
 };
 use serde::Serialize;
 
-use super::{state::PublicPort, status};
+use super::{needle_path, state::PublicPort, status};
 use crate::{
     cluster::masters::Contradiction,
     store::{Foreign, stalls::total_stall},
@@ -33,8 +33,7 @@ use crate::{
 /// GET, and the listener drops the body.
 pub(super) fn serve(state: &PublicPort, request: &Parts) -> Option<Result<Response, Problem>> {
     let path = request.uri.path();
-    // A needle's path begins with the digits of its volume id, and no page does.
-    if path.as_bytes().get(1).is_some_and(u8::is_ascii_digit) {
+    if needle_path::begins_with_volume(path) {
         return None;
     }
     let page = match path {

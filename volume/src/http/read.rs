@@ -89,13 +89,15 @@ pub(super) async fn serve_found(
     found: Found,
     wants_raw_manifest: bool,
 ) -> Result<Response, Problem> {
-    let etag = match &found {
-        Found::Whole(needle) => etag(needle.checksum),
-        Found::Large(needle) => etag(needle.checksum()),
+    let checksum = match &found {
+        Found::Whole(needle) => needle.checksum,
+        Found::Large(needle) => needle.checksum(),
     };
     if let Some(transform) = Transform::parse(Query::new(request.uri.query()))? {
+        let etag = etag(transform.checksum(checksum));
         return Box::pin(read_image(source, request, path, found, &etag, transform)).await;
     }
+    let etag = etag(checksum);
     if found.meta().is_chunk_manifest && !wants_raw_manifest {
         let manifest = Box::pin(Manifest::of(path.fid.volume, &found)).await?;
         let meta = manifest.describe(found.meta());

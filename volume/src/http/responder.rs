@@ -10,6 +10,7 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     net::{
+        caching::{Vary, headers_of_304},
         conditional::{Conditions, Validators, Verdict},
         range::{Selection, content_range, select},
         stored_gzip::{self, GZIP_TABLE, WANTS_STORED, accepts_gzip},
@@ -99,7 +100,7 @@ impl<'a> Responder<'a> {
         let mut headers = self.described.headers();
         stored_gzip::mark_as_gzip(&mut headers);
         if self.request.headers.contains_key(WANTS_STORED) {
-            headers.append(header::VARY, WANTS_STORED.into());
+            Vary::from(WANTS_STORED).add_to(&mut headers);
             let table = needle.table().and_then(GzipTable::encode);
             headers.extend(table.and_then(|it| it.try_into().ok()).map(|it| (GZIP_TABLE, it)));
         }
@@ -287,10 +288,9 @@ impl<'a> Responder<'a> {
         Ok(respond(status, headers, body))
     }
 
-    /// Whether gzipped data may be sent to this client without decompression. Sets `Vary`, and if
-    /// so, `Content-Encoding`.
+    /// Whether gzipped data may be sent to this client without decompression. If so, sets
+    /// `Content-Encoding`.
     fn takes_gzip(&self, headers: &mut HeaderMap) -> bool {
-        headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
         let takes = !self.is_head() && accepts_gzip(&self.request.headers);
         if takes {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -323,7 +323,7 @@ impl<'a> Responder<'a> {
         // to give the needle's length.
         let body = Body::from_stream(stream::empty::<std::io::Result<Bytes>>());
         let validators = Validators { etag, ..self.described.validators };
-        let headers = HeaderInputs { validators, ..self.described }.headers_without_content();
+        let headers = headers_of_304(&HeaderInputs { validators, ..self.described }.headers());
         respond(StatusCode::NOT_MODIFIED, headers, body)
     }
 

@@ -1,13 +1,13 @@
 //! Dispatches the requests of the public port. There is one handler for all, because no router
 //! matches a needle's path faster than a test of its first character.
 //!
-//! CORS is handled here, for all routes alike. The listener adds request ids, error bodies and
-//! metrics.
+//! `audience` adds the headers for CORS and for caches. The listener adds request ids, error bodies
+//! and metrics.
 
 use axum::{
     body::{Body, HttpBody},
     extract::Request,
-    http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
+    http::{HeaderMap, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use dulse_shared::{
@@ -24,7 +24,7 @@ use dulse_shared::{
 use futures_util::FutureExt;
 
 use super::{
-    changes, delete,
+    audience, changes, delete,
     epoch_change::{self, EpochWait, FailedWrite},
     forward, hung_disk, link, pages, read,
     read_retry::{self, read_around_failover},
@@ -32,9 +32,6 @@ use super::{
     tokens::{check_token, with_new_token},
     trust, write,
 };
-
-/// The methods that CORS allows.
-const VERBS: HeaderValue = HeaderValue::from_static("PUT, POST, GET, DELETE, OPTIONS");
 
 impl Answer for PublicPort {
     const CHECKS_READERS: bool = false;
@@ -54,20 +51,9 @@ impl PublicPort {
             routed.unwrap_or_else(Problem::into_response)
         };
         if self.caller == Caller::Public {
-            allow_every_origin(&parts.headers, response.headers_mut());
+            audience::set(self, &parts, response.headers_mut());
         }
         response
-    }
-}
-
-/// Lets the scripts of any page read a response. A request without `Origin` gets these headers too,
-/// because a browser caches the response to an `<img>`, and gives it to a later `fetch`.
-fn allow_every_origin(request: &HeaderMap, response: &mut HeaderMap) {
-    const ANY: HeaderValue = HeaderValue::from_static("*");
-    response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, ANY);
-    response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, ANY);
-    if request.contains_key(header::ORIGIN) {
-        response.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
 }
 
@@ -83,7 +69,7 @@ fn is_misdirected_s3(request: &Parts, routed: &Result<Response, Problem>) -> boo
 
 async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Response, Problem> {
     if request.method == Method::OPTIONS {
-        return Ok(options());
+        return Ok(StatusCode::OK.into_response());
     }
     if let Some(response) = pages::serve(state, request) {
         return response;
@@ -305,12 +291,4 @@ fn refuse_master_route(port: &PublicPort, request: &Parts) -> Result<(), Problem
         port.http.url(&master, path)
     );
     Err(Problem::new(Code::BadFid, text))
-}
-
-fn options() -> Response {
-    let headers = [
-        (header::ACCESS_CONTROL_ALLOW_METHODS, VERBS),
-        (header::ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static("*")),
-    ];
-    (StatusCode::OK, headers).into_response()
 }

@@ -5,12 +5,15 @@ use axum::{
     extract::{DefaultBodyLimit, Request, State},
     handler::Handler,
     http::{Method, Uri},
-    middleware::{Next, from_fn, from_fn_with_state},
+    middleware::{Next, from_fn, from_fn_with_state, map_response},
     response::{Redirect, Response},
     routing::{any, get, post},
 };
 use dulse_shared::{
-    net::origin::{refuse_other_pages, refuse_pages},
+    net::{
+        caching::default_to_no_store,
+        origin::{refuse_other_pages, refuse_pages},
+    },
     protocol::wrong_port::{is_s3_request, refuse_s3},
     wire::{Code, Problem},
 };
@@ -42,7 +45,15 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
         .method_not_allowed_fallback(wrong_method)
         // Handlers that read a body limit it themselves.
         .layer(DefaultBodyLimit::disable())
+        .layer(map_response(forbid_caching))
         .with_state(state)
+}
+
+/// Keeps a response out of caches, which would give one fid or token to several clients, or show a
+/// state that has passed.
+async fn forbid_caching(mut response: Response) -> Response {
+    default_to_no_store(response.headers_mut());
+    response
 }
 
 /// The routes that issue tokens or bypass them. If clients need tokens, these refuse requests from

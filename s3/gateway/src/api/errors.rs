@@ -129,6 +129,10 @@ impl S3Error {
         self.0.headers.extend(HeaderMap::from_iter(headers.into_iter().filter_map(header)));
         self
     }
+
+    pub(crate) fn headers_mut(&mut self) -> &mut HeaderMap {
+        &mut self.0.headers
+    }
 }
 
 impl From<Error> for S3Error {

@@ -26,6 +26,7 @@ use super::{
     },
     response::{
         access_log::{AccessLog, Api, Entry},
+        credentials::Credentials,
         error_document::{self, RequestLine},
         observation::{Observation, Observer},
     },
@@ -191,7 +192,8 @@ impl GatewayPort {
     }
 
     pub fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
-        self.respond(request).boxed()
+        let credentials = Credentials::of(request.headers());
+        self.respond(request).map(move |response| credentials.bind(response)).boxed()
     }
 
     async fn respond(&self, request: Request) -> Response {

@@ -114,6 +114,12 @@ impl Transform {
         }
     }
 
+    /// The checksum for the result's ETag, from that of the source. It covers the parameters, which a
+    /// proxy may change under one URL, and the release, whose encoders may write other bytes.
+    pub(in crate::http) fn checksum(self, source: u32) -> u32 {
+        crc32c::crc32c_append(source, format!("{self:?} {}", env!("CARGO_PKG_VERSION")).as_bytes())
+    }
+
     /// The format of the result, for a source of this format.
     pub(super) fn format(self, source: ImageFormat) -> ImageFormat {
         self.format.map_or(source, ImageFormat::from)

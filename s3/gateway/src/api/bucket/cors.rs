@@ -7,8 +7,9 @@
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
     error::Error,
-    metadata::{bucket::buckets, xml::Element},
+    metadata::{bucket::buckets, rows::Bucket, xml::Element},
 };
+use dulse_shared::net::caching::Vary;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
 use super::settings::{DeclaredAs, OnImport, Setting};
@@ -20,7 +21,10 @@ use crate::{
         },
         error_codes::ErrorCode,
         errors::{S3Result, s3_error},
-        request::head::Head,
+        request::{
+            head::Head,
+            origin::{PRESIGNED, RequestOrigin},
+        },
     },
     gateway::Gateway,
 };
@@ -65,8 +69,16 @@ impl DefaultCors {
     /// response that it cached for an image, which has no CORS headers.
     pub(in crate::api) fn set_vary(&self, headers: &mut HeaderMap) {
         if !self.0.is_empty() {
-            headers.insert(header::VARY, HeaderValue::from_static("Origin"));
+            Vary::ORIGIN.add_to(headers);
         }
+    }
+}
+
+/// Like [`DefaultCors::set_vary`], for a bucket's own rules and for a presigned URL.
+pub(in crate::api) fn set_vary(bucket: &Bucket, origin: &RequestOrigin, headers: &mut HeaderMap) {
+    let is_presigned = origin.signing.is_some_and(|signing| signing.place == PRESIGNED);
+    if is_presigned || bucket.settings.contains_key(CORS.schema.name) {
+        Vary::ORIGIN.add_to(headers);
     }
 }
 
@@ -218,6 +230,7 @@ pub(in crate::api) async fn allow(
     asked: &CorsRequest,
     headers: &mut HeaderMap,
 ) -> bool {
+    Vary::ORIGIN.add_to(headers);
     let mut rule = match matching_rule(gateway, defaults, asked).await {
         Some(rule) => rule,
         None if asked.is_presigned => {
@@ -241,7 +254,6 @@ pub(in crate::api) async fn allow(
     };
     set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned());
     set(header::ACCESS_CONTROL_ALLOW_METHODS, rule.allowed_methods.join(", "));
-    set(header::VARY, "Origin".to_owned());
     if is_named {
         set(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true".to_owned());
     }

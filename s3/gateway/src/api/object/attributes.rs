@@ -17,7 +17,7 @@ use crate::api::{
     errors::{S3Result, s3_error},
     fields::limit,
     response::{
-        object_headers::{insert_last_modified, insert_version_id},
+        object_headers::{describe, insert_last_modified, insert_version_id},
         xml::{Xml, respond},
     },
 };
@@ -33,7 +33,7 @@ pub(in crate::api) async fn attributes(cx: &Context) -> S3Result<Response> {
     }
     let mut object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
     let key = encryption::unlock(cx, &mut object)?;
-    check_read(&cx.head, &object)?;
+    check_read(&cx.head, &object, &describe(&object)?)?;
     let requested = cx.declared_header(HEADER).unwrap_or_default().split(',');
     let requested: Vec<&str> = requested.map(str::trim).collect();
     if let Some(name) = requested.iter().find(|name| !ATTRIBUTES.contains(name)) {

@@ -5,11 +5,16 @@ use dulse_s3_store::metadata::{
     object::history::{EtagPattern, Preconditions},
     rows::Object,
 };
-use dulse_shared::net::conditional::{Conditions, Validators, Verdict, http_date, parse_http_date};
+use dulse_shared::net::{
+    caching::headers_of_304,
+    conditional::{Conditions, Validators, Verdict, parse_http_date},
+};
+use http::HeaderMap;
 
 use crate::api::{
     errors::{S3Error, S3Result, s3_error},
     request::head::Head,
+    response::object_headers::insert_version_id,
 };
 
 const SOURCE_PREFIX: &str = "x-amz-copy-source-";
@@ -30,21 +35,16 @@ pub(super) fn preconditions(head: &Head) -> Preconditions {
     }
 }
 
-pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
+/// Evaluates the conditions of a read. `headers` are those that it gets if they hold.
+pub(super) fn check_read(head: &Head, object: &Object, headers: &HeaderMap) -> S3Result<()> {
     match evaluate(head, "", object) {
         Verdict::Proceed => Ok(()),
         verdict @ Verdict::Failed => Err(failure(head, "", verdict)),
         Verdict::NotModified => {
-            let stored = |name| (name, object.metadata.headers.get(name).cloned());
-            let headers = [
-                ("etag", Some(quoted(&object.etag))),
-                ("last-modified", http_date(object.stored_ms() / 1_000)),
-                ("x-amz-version-id", object.version_id()),
-                stored("cache-control"),
-                stored("expires"),
-            ];
-            let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?)));
-            Err(s3_error!(NotModified).with_headers(headers))
+            let mut not_modified = s3_error!(NotModified);
+            *not_modified.headers_mut() = headers_of_304(headers);
+            insert_version_id(not_modified.headers_mut(), object)?;
+            Err(not_modified)
         }
     }
 }

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::api::{
     authorization::access::find_readable,
-    bucket::{lifecycle::expiration, replication},
+    bucket::{cors, lifecycle::expiration, replication},
     context::Context,
     errors::{S3Error, S3Result, s3_error},
     fields::{invalid_part_number, part_number},
@@ -81,7 +81,8 @@ pub(in crate::api) async fn prepare(
         insert(&mut headers, "x-amz-tagging", canonical(pairs))?;
     }
     override_headers(cx, &mut headers)?;
-    conditions::check_read(&cx.head, object)?;
+    cors::set_vary(&bucket, &cx.origin, &mut headers);
+    conditions::check_read(&cx.head, object, &headers)?;
     if cx.version_id().is_none()
         && let Some(text) = expiration(&cx.gateway.lifecycle_rules, &bucket, &cx.head.key, object)
     {

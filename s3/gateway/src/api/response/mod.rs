@@ -2,6 +2,7 @@
 
 pub mod access_log;
 pub(super) mod additions;
+pub(super) mod credentials;
 pub mod error_document;
 pub(super) mod error_messages;
 pub(super) mod keep_alive;

@@ -8,7 +8,10 @@ use dulse_s3_store::{
     data::read::{StoredBody, read_as_stored},
     metadata::{object::objects::Found, rows::Object},
 };
-use dulse_shared::net::stored_gzip::{is_browsers_whole_read, is_textual, mark_as_gzip};
+use dulse_shared::net::{
+    caching::Vary,
+    stored_gzip::{is_browsers_whole_read, is_textual, mark_as_gzip},
+};
 use http::{HeaderValue, header};
 
 use crate::api::{
@@ -22,6 +25,18 @@ const MIN_BYTES: u64 = 2 << 10;
 
 /// Like [`read::send`], in the encoding that suits the client.
 pub(super) async fn send(cx: &mut Context, found: Found) -> S3Result<Response> {
+    let varies = may_be_gzip(&found.version.value);
+    let mut result = send_encoded(cx, found).await;
+    if varies {
+        Vary::ACCEPT_ENCODING.add_to(match &mut result {
+            Ok(response) => response.headers_mut(),
+            Err(error) => error.headers_mut(),
+        });
+    }
+    result
+}
+
+async fn send_encoded(cx: &mut Context, found: Found) -> S3Result<Response> {
     let object = &found.version.value;
     let gzip_etag = format!("\"{}{ETAG_SUFFIX}\"", object.etag);
     let holds_gzip = cx.head.header("if-none-match").is_some_and(|tags| tags.contains(&gzip_etag));
@@ -56,9 +71,12 @@ pub(super) async fn send(cx: &mut Context, found: Found) -> S3Result<Response> {
 }
 
 fn wants_gzip(cx: &Context, object: &Object) -> bool {
+    may_be_gzip(object) && is_browsers_whole_read(&cx.head.method, &cx.head.headers)
+}
+
+fn may_be_gzip(object: &Object) -> bool {
     let stored = &object.metadata.headers;
     object.size >= MIN_BYTES
-        && is_browsers_whole_read(&cx.head.method, &cx.head.headers)
         && stored.get("content-type").is_some_and(|it| is_textual(it.as_bytes()))
         && !stored.contains_key("content-encoding")
 }

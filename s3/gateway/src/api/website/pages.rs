@@ -43,6 +43,11 @@ const SELECTING_HEADERS: [HeaderName; 6] = [
     header::IF_UNMODIFIED_SINCE,
 ];
 
+/// The response headers of an error document that would pass for those of the requested object. With
+/// its date, a browser may keep the error for a tenth of the document's age.
+const DESCRIBING_HEADERS: [HeaderName; 3] =
+    [header::ACCEPT_RANGES, header::ETAG, header::LAST_MODIFIED];
+
 pub(super) async fn respond(
     cx: &mut Context,
     visit: &Visit,
@@ -194,7 +199,9 @@ async fn fail(
         Ok(mut response) if response.status().is_success() => {
             *response.status_mut() = status;
             let headers = response.headers_mut();
-            headers.remove(header::ACCEPT_RANGES);
+            for name in DESCRIBING_HEADERS {
+                headers.remove(name);
+            }
             headers.insert(ERROR_CODE, HeaderValue::from_static(error.code().as_str()));
             Ok(response)
         }
