@@ -1,5 +1,6 @@
 //! Caches, proxies and other origins get what RFC 9110 and 9111 allow, and no more.
 
+mod dates;
 mod fids;
 mod objects;
 mod private;

@@ -87,6 +87,9 @@ pub struct Undelete {
     pub place: RecordPlace,
     /// The stamp of the live version, if there is one.
     pub replaces: Option<Ts>,
+    /// The last time at which the fid held other data, if it did after this version. A client may have
+    /// that data, so the file then needs a later `Last-Modified`.
+    pub superseded_until: Option<Ts>,
 }
 
 impl Undelete {

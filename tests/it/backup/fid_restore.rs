@@ -86,7 +86,11 @@ fn deleted_and_overwritten_files_come_back_under_their_fids() {
     assert_eq!(described(&server, &notes).0, b"a mistake");
     assert!(described(&server, &whole) == before[4], "one refusal does not stop the others");
     succeeds(&server, &format!("restore {notes} --overwrite --at 1 --from"), dir.path());
-    assert_eq!(described(&server, &notes), before[0]);
+    // The date moves forward, because clients may have the mistake.
+    let (data, headers) = described(&server, &notes);
+    let is_new = |at: &usize| headers[*at] != before[0].1[*at];
+    let new: Vec<_> = (0..DESCRIBING.len()).filter(is_new).map(|at| DESCRIBING[at]).collect();
+    assert_eq!((&data, new), (&before[0].0, vec!["last-modified"]));
 }
 
 #[test]

@@ -37,6 +37,12 @@ impl NeedleRequest {
         Self { query: "cm=false".to_owned(), ..Self::default() }
     }
 
+    /// Gives an upload another modification time. Of two `ts` parameters, the first counts.
+    #[must_use]
+    pub(super) fn modified_at(self, secs: u64) -> Self {
+        Self { query: format!("ts={secs}&{}", self.query), ..self }
+    }
+
     /// Makes an upload a restore, on the condition `mode`.
     #[must_use]
     pub fn restoring(self, mode: RestoreMode) -> Self {

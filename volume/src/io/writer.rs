@@ -70,7 +70,7 @@ impl Put {
     pub(crate) async fn store(
         self,
         volume: &Arc<Volume>,
-        needle: NewNeedle<NeedleData>,
+        mut needle: NewNeedle<NeedleData>,
     ) -> Result<PutOutcome, WriteError> {
         match self.mode {
             PutMode::Upload { is_time_given } => {
@@ -86,7 +86,12 @@ impl Put {
                 self.append(volume, needle, None).await
             }
             PutMode::Create { is_time_given } => self.create(volume, needle, is_time_given).await,
-            PutMode::Restore(condition) => self.append(volume, needle, Some(condition)).await,
+            PutMode::Restore(condition) => {
+                if let Some(secs) = Box::pin(earliest_modified_secs(volume, &needle)).await {
+                    needle.meta.advance_modified(secs);
+                }
+                self.append(volume, needle, Some(condition)).await
+            }
         }
     }
 
@@ -144,6 +149,21 @@ impl Put {
             metrics.stored_bytes.inc_by(stored_bytes);
         }
         Ok(PutOutcome::Stored)
+    }
+}
+
+/// The earliest modification time that a restored needle may have, if it replaces a live one. Clients
+/// that compare dates would otherwise keep the replaced data.
+async fn earliest_modified_secs(
+    volume: &Arc<Volume>,
+    restored: &NewNeedle<NeedleData>,
+) -> Option<u64> {
+    let now_secs = volume.clock().wall_secs();
+    match reader::read_ends(volume, restored.key, restored.cookie).await {
+        Ok(live) if live.has_checksum(restored.checksum) => live.meta().last_modified_secs,
+        Ok(live) => Some(now_secs.max(live.meta().last_modified_secs.unwrap_or(0) + 1)),
+        Err(ReadError::NotFound) => None,
+        Err(_) => Some(now_secs),
     }
 }
 

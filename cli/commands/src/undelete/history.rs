@@ -133,6 +133,12 @@ impl History {
             .min_by_key(|known| known.ended)
     }
 
+    /// When the last version ended that came after `earlier` and has other data.
+    pub(super) fn superseded_until(&self, earlier: &EndedVersion) -> Option<Ts> {
+        let others = self.ended.iter().filter(|it| it.version.checksum != earlier.version.checksum);
+        others.map(|it| it.ended).max().filter(|ended| *ended > earlier.ended)
+    }
+
     /// Whether the fid was written or deleted at `time` or later.
     pub(super) fn has_changed_since(&self, time: Ts) -> bool {
         self.ended.iter().any(|known| known.ended >= time)

@@ -142,11 +142,13 @@ impl<'a> Writer<'a> {
         let fid = ended.version.needle.fid;
         let stamp = ended.version.needle.stamp;
         let body_bytes = ended.version.body_bytes;
+        let history = self.findings.histories.get(&fid);
+        let superseded_until = history.and_then(|history| history.superseded_until(ended));
         let limit = WRITE_LIMIT + Duration::from_secs((body_bytes / MIN_BYTES_PER_SEC).into());
         let mut message = String::new();
         for &(server, place) in &ended.copies {
             let address = &self.searcher.servers[server].cluster_url;
-            let request = Undelete { fid, stamp, body_bytes, place, replaces };
+            let request = Undelete { fid, stamp, body_bytes, place, replaces, superseded_until };
             let error = loop {
                 match self
                     .searcher

@@ -56,6 +56,11 @@ impl NeedleMeta {
         written_secs.map(|written| written.saturating_add(ttl.as_secs()))
     }
 
+    /// Raises the modification time to `secs`, or as far as the format allows.
+    pub(crate) fn advance_modified(&mut self, secs: u64) {
+        self.last_modified_secs = self.last_modified_secs.max(Some(secs.min(MAX_LAST_MODIFIED)));
+    }
+
     /// The length of the body of a record with this metadata and `data_len` bytes of data.
     pub(crate) fn body_len(&self, data_len: u64) -> u64 {
         4_u64.saturating_add(self.encoded_len() as u64).saturating_add(data_len)

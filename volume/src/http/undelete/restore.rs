@@ -1,10 +1,10 @@
 //! Uploads an ended version again, from this server's replica or saved file to the volume's primary.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use axum::http::Request;
 use dulse_shared::{
-    id::{NeedleKey, VolumeId},
+    id::{NeedleKey, Ts, VolumeId},
     protocol::{needle_restore::RestoreMode, undelete::Undelete},
     wire::{Code, Problem},
 };
@@ -44,7 +44,11 @@ pub(super) async fn restore(gateway_port: &PublicPort, request: Undelete) -> Res
         return Err(lost(&"a vacuum has moved it"));
     }
     let mode = request.replaces.map_or(RestoreMode::Missing, RestoreMode::Version);
-    let upload = upload_of(&found).await.map_err(|it| lost(&it))?.restoring(mode);
+    let mut upload = upload_of(&found).await.map_err(|it| lost(&it))?.restoring(mode);
+    if let Some(Ts(until_ns)) = request.superseded_until {
+        let next_secs = Duration::from_nanos(until_ns).as_secs() + 1;
+        upload = upload.modified_at(next_secs.max(gateway_port.settings.clock.wall_secs()));
+    }
     let put = Request::put(format!("/{fid}?{}", upload.query)).body(());
     let (mut put, ()) =
         put.map_err(|it| Problem::new(Code::Internal, it.to_string()))?.into_parts();
