@@ -60,8 +60,8 @@ class Api(Protocol):
 class FidApi:
     """Uploads to `/submit`. Reads and deletes go to the volume server to which a master redirects."""
 
-    def __init__(self, masters: Callable[[], Sequence[str]], query: str = "") -> None:
-        self.masters, self.query = masters, query
+    def __init__(self, masters: Callable[[], Sequence[str]], query: str = "", limit_s: float = REQUEST_LIMIT_S) -> None:
+        self.masters, self.query, self.limit_s = masters, query, limit_s
         self.label = "fid"
 
     def upload(self, body: bytes) -> str:
@@ -93,13 +93,12 @@ class FidApi:
             raise NotFound(f"{method} at {server} returns 404 {body!r}")
         return body
 
-    @staticmethod
     def _send(
-        address: str, method: str, path: str, expected: Sequence[int], body: object = None, headers: object = None
+        self, address: str, method: str, path: str, expected: Sequence[int], body: object = None, headers: object = None
     ) -> tuple[int, str, bytes]:
         """The status, Location and body of the response."""
         try:
-            status, returned, text = request(address, method, path, body, headers, REQUEST_LIMIT_S)
+            status, returned, text = request(address, method, path, body, headers, self.limit_s)
         except (OSError, http.client.HTTPException) as error:
             raise RequestFailed(f"{method} {address}{path}: {error!r}") from None
         if status not in expected:
