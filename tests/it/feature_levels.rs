@@ -19,7 +19,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
-    wire::ServerLevels,
+    wire::{FeatureLevel, ServerLevels},
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -32,8 +32,8 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-const LOWEST: u32 = 8;
-const HIGHEST: u32 = 9;
+const LOWEST: u32 = FeatureLevel::LOWEST.0;
+const HIGHEST: u32 = FeatureLevel::HIGHEST.0;
 const SOME_ID: &str = "00000000000000000000000000000007";
 
 /// A cluster port on loopback that simulates a server of another version.
@@ -173,7 +173,7 @@ fn a_new_cluster_starts_at_the_highest_level_and_refuses_older_servers() {
     let server = Server::builder().role(Role::Master).start();
     assert!(finalize(&server).unwrap().contains(&format!("already at feature level {HIGHEST}")));
     let refusal = MockServer::start(Router::new()).heartbeat(&server).error(403, "forbidden");
-    assert!(refusal.contains("supports only level 8"), "{refusal}");
+    assert!(refusal.contains(&format!("supports only level {LOWEST}")), "{refusal}");
     // What an older master asks first in a recovery.
     let volume = server.volume_server().start();
     get(&format!("http://{}/admin/volumes", volume.volume_cluster_address()))
@@ -215,7 +215,7 @@ fn scenario_finalizing_refuses_an_older_gateway_on_its_open_connections() {
     assert!(output.contains(&format!("from {LOWEST} to {HIGHEST}")), "{output}");
     for connection in &mut connections {
         let error = connection.call();
-        assert!(error.contains("supports only level 8"), "{error}");
+        assert!(error.contains(&format!("supports only level {LOWEST}")), "{error}");
     }
 }
 
@@ -239,7 +239,8 @@ fn scenario_finalizing_is_refused_while_a_server_is_unreachable_or_old() {
     let old = MockServer::supporting(LOWEST, &Listening::default(), 0);
     eventually("the old server is named", LIMIT, || {
         servers.iter().for_each(|master| assert_eq!(old.heartbeat(master).status, 200));
-        refused_for(&servers[0], &format!("volume server {} is still at level 8", old.address))
+        let reason = format!("volume server {} is still at level {LOWEST}", old.address);
+        refused_for(&servers[0], &reason)
     });
     assert_eq!(level(&servers[0]), LOWEST);
     let forget = || command(&addresses.peers, &["cluster", "forget", &old.address]).ok();

@@ -19,7 +19,8 @@ fn a_gateway_of_an_earlier_release_is_a_risk() {
     let master = Server::builder().role(Role::Master).start();
     let _volume = master.volume_server().start();
     let url = format!("http://{}{}", master.master_cluster_address(), GatewayReport::ROUTE);
-    let headers = [("content-type", "application/json"), ("dulse-feature-level", "8")];
+    let level = dulse_shared::wire::FeatureLevel::LOWEST.to_string();
+    let headers = [("content-type", "application/json"), ("dulse-feature-level", &level)];
     let report = json!({ "run": 7, "address": "old:8333" }).to_string();
     eventually("the finding", Duration::from_secs(30), || {
         send(Method::POST, &url, &headers, report.clone().into());

@@ -3,16 +3,19 @@
 //! `release_53608ee2/rollbacks.rs` has the raise after each old kind of rollback. `scripts/check upgrade`
 //! has it beside a leader of the previous release.
 
-use std::{collections::BTreeMap, fs, path::Path, thread::sleep};
+use std::{collections::BTreeMap, fs, thread::sleep};
 
-use dulse_shared::net::{cluster_identity::ClusterIdentity, listening::Listening};
+use dulse_shared::{
+    net::{cluster_identity::ClusterIdentity, listening::Listening},
+    wire::FeatureLevel,
+};
 use reqwest::Method;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::{
     compat::release_stores::{
         Expected, LIMIT, LOWEST_LEVEL, Unpacked, WATCH, crash, feature_level, send_to_fid,
+        stored_level,
     },
     feature_levels::MockServer,
     harness::eventually,
@@ -35,13 +38,6 @@ fn level_7_cluster() -> (Unpacked, Expected) {
     (unpacked, expected)
 }
 
-/// The level that a volume server has stored.
-fn stored_level(dir: &Path) -> u64 {
-    let identity: Value =
-        serde_json::from_slice(&fs::read(dir.join("dulse.json")).unwrap()).unwrap();
-    identity["version"].as_u64().unwrap()
-}
-
 #[test]
 fn an_old_server_that_runs_holds_up_the_raise_and_all_writes_but_no_reads() {
     const MASTER: &str = "127.0.89.1:7333";
@@ -51,7 +47,7 @@ fn an_old_server_that_runs_holds_up_the_raise_and_all_writes_but_no_reads() {
     let secret = fs::read_to_string(unpacked.path().join("cluster.secret")).unwrap();
     let identity = Some(ClusterIdentity::new(&secret.parse().unwrap()).unwrap());
     let at = Listening { bind: "127.0.89.3".to_owned(), identity, ..Listening::default() };
-    let old = MockServer::supporting(7, &at, 17_080);
+    let old = MockServer::supporting(FeatureLevel::LOWEST.0 - 1, &at, 17_080);
     let mut master = spawn("master");
     let mut first = spawn("first");
     let waiting = "waiting for volume server 127.0.89.3:7080 to be upgraded";

@@ -4,9 +4,9 @@
 //! `write_clusters.py` and `write_layouts.py` in `tests/fixtures` pack each store with the responses of
 //! the release.
 
-use crate::compat::release_stores::{
-    Unpacked, master_dir, mirror::verify_upgrade_with_mirror, no_master,
-};
+#[cfg(not(target_os = "macos"))]
+use crate::compat::release_stores::no_master;
+use crate::compat::release_stores::{Unpacked, master_dir, mirror::verify_upgrade_with_mirror};
 
 const RELEASE: &str = "43702c69";
 
@@ -18,8 +18,9 @@ fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
 }
 
 #[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn a_cluster_opens_whole_and_continues_its_mirror() {
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_a_cluster_opens_whole_and_continues_its_mirror() {
     verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"));
 }
 
@@ -45,7 +46,8 @@ fn a_backup_keeps_its_deferred_generations_until_the_deferral_ends() {
 }
 
 #[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn a_machine_with_several_disks_and_no_master_opens_whole() {
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_a_machine_with_several_disks_and_no_master_opens_whole() {
     no_master::verify_upgrade(RELEASE, 1);
 }

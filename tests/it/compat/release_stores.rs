@@ -250,6 +250,13 @@ pub fn feature_level(server: &Server) -> u64 {
     ask(server, "/cluster/health")["feature_level"].as_u64().unwrap()
 }
 
+/// The level that a volume server has stored.
+pub fn stored_level(dir: &Path) -> u64 {
+    let identity: Value =
+        serde_json::from_slice(&fs::read(dir.join("dulse.json")).unwrap()).unwrap();
+    identity["version"].as_u64().unwrap()
+}
+
 /// Waits for a finding that has this code, and whose sentence contains `text`.
 pub fn await_finding(master: &Server, code: &str, text: &str) {
     let is_it = |it: &Value| it["code"] == code && it["sentence"].to_string().contains(text);

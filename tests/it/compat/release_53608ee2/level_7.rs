@@ -2,12 +2,10 @@
 //!
 //! `tests/fixtures/write_unfinalized.py` packs it with the responses of both releases.
 
-use std::fs;
-
-use serde_json::Value;
-
 use super::RELEASE;
-use crate::compat::release_stores::{Expected, Unpacked, crash, identities::Identities};
+use crate::compat::release_stores::{
+    Expected, Unpacked, crash, identities::Identities, stored_level,
+};
 
 #[test]
 #[ignore = "scenario"]
@@ -15,8 +13,7 @@ fn scenario_a_cluster_that_was_never_finalized_opens_whole_and_stays_in_place() 
     let unpacked = Unpacked::at_addresses_of(RELEASE, "level-7", "43702c69-cluster");
     let mut expected: Expected = unpacked.expected();
     let identities: Identities = unpacked.expected();
-    let identity = fs::read(unpacked.path().join("127.0.132.1/dulse.json")).unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&identity).unwrap()["version"], 7);
+    assert_eq!(stored_level(&unpacked.path().join("127.0.132.1")), 7);
 
     let servers = unpacked.start(&expected.commands);
     expected.verify(&servers[0]);
