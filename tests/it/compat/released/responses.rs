@@ -37,12 +37,16 @@ const COMMON_REQUESTS: &[&str] = &[
     "HEAD /{fid}",
 ];
 const MASTER_REQUESTS: &[&str] = &[
+    "GET /cluster/collections",
+    "GET /cluster/erasure-coding",
     "GET /cluster/events",
     "GET /cluster/health",
     "GET /cluster/healthz",
     "GET /cluster/status",
+    "GET /cluster/volumes/{volume}",
     "GET /dir/assign",
     "POST /dir/assign",
+    "POST /dir/assign?maxSize=1MB&type=image/*&expires=5m",
     "GET /dir/lookup?volumeId={volume}",
     "POST /dir/lookup?fileId={fid}",
     "GET /dir/status",
@@ -62,6 +66,7 @@ const MASTER_REQUESTS: &[&str] = &[
 ];
 const VOLUME_REQUESTS: &[&str] = &[
     "GET /status",
+    "GET /startupz",
     "GET /{fid}.txt",
     "GET /{volume}/{needle}/name.txt",
     "OPTIONS /{fid}",
@@ -88,7 +93,10 @@ const COMMANDS: &[&str] = &[
     "cluster recover --dry-run --from={server}",
     "backup verify {scratch}/backup",
     "volume scrub",
+    "ls",
     "delete {fid}",
+    "ls --deleted",
+    "undelete {fid} --dry-run",
     "volume vacuum --volume={volume} --garbage-threshold=0",
     "restore {fid} --from={scratch}/backup --dry-run",
     "s3 key add --bucket=photos",
@@ -123,7 +131,9 @@ impl Scenario {
         let mut builder = Server::builder()
             .default_ports()
             .flag("--volume-size-limit=32MB")
-            .flag("--max-volumes=40");
+            .flag("--max-volumes=40")
+            .env("DULSE_TRUSTED_CLIENTS", "127.0.0.1")
+            .env("DULSE_S3_BUCKET_METRICS", "true");
         for port in ["master", "master-cluster", "volume", "volume-cluster", "s3"] {
             if command_line.contains(&format!("flag dulse server --{port}-port")) {
                 builder = builder.flag(format!("--{port}-port={}", free_port()));
