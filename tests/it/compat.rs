@@ -3,6 +3,7 @@
 mod fixtures;
 #[cfg(target_os = "linux")]
 mod raise;
+mod release_1cc7fb4e;
 mod release_26a5cf9d;
 mod release_3f9cc79b;
 mod release_43702c69;

@@ -46,6 +46,7 @@ SINGLE_SERVERS = (
 )
 CLUSTERS = (
     "readme::machines::the_cluster_recipe_works",
+    "release_1cc7fb4e::",
     "release_53608ee2::",
     "release_43702c69::",
     "release_8950cd8d::",
