@@ -1,10 +1,10 @@
-"""Three `dulse server` processes and any standalone gateways, each at its own address with default ports."""
+"""Three `dulse server` processes and any standalone gateways, each at its own address with the same ports."""
 
 import contextlib
 import os
 import random
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,12 +22,17 @@ class Deployment(contextlib.ExitStack):
     """On loopback, or in the namespaces of `network`. Leaving the context kills every process."""
 
     def __init__(
-        self, binary: str | None = None, network: Network | None = None, directory: Path | None = None
+        self,
+        binary: str | None = None,
+        network: Network | None = None,
+        directory: Path | None = None,
+        subnet: str | None = None,
+        ports: Sequence[int] = (),
     ) -> None:
         super().__init__()
         self.binary = self.first_binary = binary or os.environ["DULSE"]
         self.network, self.directory = network, directory or Path(os.environ["SCRATCH"])
-        self.subnet = f"127.{random.randrange(1, 255)}.{random.randrange(255)}"
+        self.subnet, self.ports = subnet or f"127.{random.randrange(1, 255)}.{random.randrange(255)}", ports
         self.settings = new_secret(self.directory / "secret")
         self.key = ("", "")
         self.hosts: list[Dulse] = []
@@ -44,7 +49,7 @@ class Deployment(contextlib.ExitStack):
         """A process that is not launched yet."""
         ip = self.network.add(name) if self.network else f"{self.subnet}.{len(self.hosts) + 1}"
         flags = [] if role == "server" else [f"--master={self.masters}"]
-        host = Dulse(self.directory / name, *flags, role=role, ip=ip, settings=self.settings)
+        host = Dulse(self.directory / name, *flags, role=role, ip=ip, ports=self.ports, settings=self.settings)
         host.binary, host.has_root_key, host.key = self.binary, False, self.key
         host.prefix = self.network.command(name) if self.network else ()
         self.hosts.append(self.push(host))

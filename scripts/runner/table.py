@@ -30,7 +30,10 @@ GROUPS = {
             needs_dulse=False,
         ),
         "upgrade": Check(
-            "checks/upgrade/upgrade.py", Small("--before $DULSE --scenario spread --watch 0 --requests 5")
+            "checks/upgrade/upgrade.py",
+            Small("--before $DULSE --scenario spread --watch 0 --requests 5 --no-large-files"),
+            full_needs="namespaces ip",
+            reads="tests/fixtures/*/level-*",
         ),
         "package": Check("checks/package.sh", DOWNLOAD, f"{ISOLATED} cargo curl", reads="README.md"),
     },

@@ -4,13 +4,16 @@ import argparse
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Any
 
+from upgrade_undelete import UndeleteLoad
 from upgrade_watchers import Disks
 
 from dulse_process import Dulse
 from file_ledger import Api, BackgroundLoad, FidApi, Ledger, S3Api
 from launcher import wait_until
+from process import ScriptError
 from s3_deployment import Deployment
 from servers import get_json, say
 
@@ -24,6 +27,10 @@ class Upgrade:
     # By default, moves wait for 15 minutes after a server has stopped, which would hide them from this check.
     SERVER_FLAGS: Sequence[str] = ("--shard-repair-delay=1s",)
 
+    @staticmethod
+    def deployment(old: str, directory: Path) -> Deployment:
+        return Deployment(old, directory=directory)
+
     def __init__(self, cluster: Deployment, new: str, options: argparse.Namespace) -> None:
         self.cluster, self.new, self.options = cluster, new, options
         self.ledger, self.disks = Ledger(), Disks(cluster.hosts)
@@ -33,6 +40,7 @@ class Upgrade:
         self.s3_api = S3Api(lambda: [server.s3 for server in self._running()], "files")
         apis: list[Api] = [self.fid_api, self.s3_api]
         self.loads = {api.label: BackgroundLoad(self.ledger, [api] * 2, LOAD_PAUSE_S) for api in apis}
+        self.undeletes = UndeleteLoad(cluster, self.fid_api)
 
     def run(self) -> None:
         self.start()
@@ -52,9 +60,12 @@ class Upgrade:
 
     def _take_steps(self) -> None:
         old_level = self._health()["feature_level"]
+        first, *_, last = self.cluster.servers
         for host in self.upgraded_hosts():
             self.begin(f"with the upgrade of {host.name}")
             self.upgrade(host)
+            if host is first:
+                self.submit_large(first, last)
         self.try_rollback()
         self.begin("after finalize-upgrade")
         self.finalize()
@@ -63,6 +74,7 @@ class Upgrade:
             for host in self.volume_hosts():
                 self.begin(f"with the restart of {host.name} at the new level")
                 self.restart(host)
+        self.submit_large(first)
         self.watch()
         self.begin("after the load")
 
@@ -72,7 +84,7 @@ class Upgrade:
         self.settle()
 
     def start_loads(self, running: ExitStack) -> None:
-        for load in self.loads.values():
+        for load in (*self.loads.values(), self.undeletes):
             running.enter_context(load)
 
     def volume_hosts(self) -> list[Dulse]:
@@ -84,6 +96,11 @@ class Upgrade:
     def upgrade(self, host: Dulse) -> None:
         host.binary = self.new
         self.restart(host)
+
+    def submit_large(self, *servers: Dulse) -> None:
+        if self.options.large_files:
+            for server in servers:
+                self.undeletes.submit_large(server)
 
     def try_rollback(self) -> None:
         """Runs when all hosts are upgraded, and the feature level is still the old one."""
@@ -108,7 +125,9 @@ class Upgrade:
     def verify_data(self) -> None:
         for label, load in self.loads.items():
             print(f"{label}: {load.summary()}", *load.failed[:3], sep="\n  ")
-        print(f"none of {self.ledger.read_all()} files is lost")
+        count = self.ledger.read_all() + self.undeletes.verify()
+        print(f"undelete: {self.undeletes.summary()}", *self.undeletes.failed[:3], sep="\n  ")
+        print(f"none of {count} files is lost")
 
     def store_files(self, *apis: Api) -> None:
         for api in apis:
@@ -116,10 +135,13 @@ class Upgrade:
 
     def wait_for_progress(self) -> None:
         goals = {load: len(load.succeeded) + self.options.requests for load in self.loads.values()}
+        rounds = self.undeletes.succeeded.count("round")
 
         def has_progressed() -> bool:
-            for load in goals:
+            for load in (*goals, self.undeletes):
                 load.check()
+            if self.undeletes.succeeded.count("round") == rounds:
+                raise ScriptError(f"no round of deletes and undeletes has ended: {self.undeletes.failed[-1:]}")
             return all(len(load.succeeded) >= goal for load, goal in goals.items())
 
         wait_until(f"requests succeed {self.disks.step}", has_progressed)
@@ -150,3 +172,16 @@ class Upgrade:
         print(f"after: {health['verdict']} at feature level {health['feature_level']}; {shared} volumes on one machine")
         for finding in (*health["findings"], *health.get("notices", ())):
             print(f"  {finding['code']}: {finding['sentence']}")
+
+
+class RolledBackUpgrade(Upgrade):
+    """A released level is frozen, so the old binary alone must serve all that the new one has written at it."""
+
+    def try_rollback(self) -> None:
+        for name, binary in (("rollback", self.cluster.first_binary), ("second upgrade", self.new)):
+            self.submit_large(self.cluster.servers[0])
+            for host in self.volume_hosts():
+                self.begin(f"with the {name} of {host.name}")
+                host.binary = binary
+                self.restart(host)
+            say(f"none of {self.ledger.read_all()} files is lost after the {name}")

@@ -1,38 +1,88 @@
 """The upgrade of a cluster that was never finalized with the last release, and so is raised automatically."""
 
+import argparse
+import hashlib
+import json
+import shutil
+from pathlib import Path
+
 from upgrade_procedure import Upgrade
 
 from dulse_process import Dulse
-from file_ledger import Violation
-from launcher import wait_until
-from release import build_release
+from file_ledger import Api, File, State, Violation
+from launcher import run, wait_until
+from release import RELEASE
+from s3_deployment import Deployment
 from servers import get_json, say
 
-# 0.3.0, and its feature level.
-FOUNDER, FOUNDER_LEVEL = "43702c69", 7
-RAISED_LEVEL = FOUNDER_LEVEL + 1
+FIXTURE_LEVEL = 8
+RAISED_LEVEL = FIXTURE_LEVEL + 1
+FIXTURE = Path(__file__).parents[3] / "tests" / "fixtures" / RELEASE / f"level-{FIXTURE_LEVEL}.tar.gz"
+# The addresses that the fixture's masters have stored.
+SUBNET, PORTS = "127.0.137", (7333, 7080, 7433)
+
+
+def stored_level(host: Dulse) -> int:
+    return int(json.loads((host.directory / "dulse.json").read_text())["version"])
 
 
 class RaiseByOldLeader(Upgrade):
     """The first upgraded master is a follower, and has the old leader finalize."""
 
+    # The shards of a server that restarts are not to be rebuilt elsewhere.
+    SERVER_FLAGS = ()
+
+    @staticmethod
+    def deployment(old: str, directory: Path) -> Deployment:
+        return Deployment(old, directory=directory, subnet=SUBNET, ports=PORTS)
+
+    def __init__(self, cluster: Deployment, new: str, options: argparse.Namespace) -> None:
+        super().__init__(cluster, new, options)
+        self.undeletes.can_undelete = False
+        run("tar", "-xzf", FIXTURE, cwd=cluster.directory)
+        self.expected = json.loads((cluster.directory / "expected.json").read_text())
+
     def start(self) -> None:
-        cluster = self.cluster
-        founder = self.options.founder or build_release(FOUNDER, optimized=False)
+        cluster, root = self.cluster, self.expected["keys"]["root"]
+        shutil.copy(cluster.directory / "cluster.secret", cluster.settings["DULSE_CLUSTER_SECRET_FILE"])
+        for name in ("v1", "v2"):
+            cluster.add("volume", name)
         for server in cluster.servers:
-            server.binary = founder
-        super().start()
-        self.store_files(self.fid_api)
+            server.flags.append(f"--s3-key-file={cluster.directory}/master.keys")
+        for host in cluster.hosts:
+            (cluster.directory / host.ip).rename(host.directory)
+            host.key = root["access_key"], root["secret_key"]
+            # A vacuum would choose the holders of a coded volume anew.
+            host.flags.append("--garbage-threshold=1")
+            host.launch()
         for server in cluster.servers:
-            server.binary = cluster.first_binary
-            self.restart(server)
-        self.require_level(FOUNDER_LEVEL)
+            server.wait_for_s3()
+        # The fixture ages beyond the downtime that the trusted clock accepts by itself.
+        wait_until("the clock is confirmed", lambda: [cluster.admin("s3", "confirm-clock", "--yes")])
+        self.settle()
+        self.require_level(FIXTURE_LEVEL)
+        self._add_stored_files()
+
+    def _add_stored_files(self) -> None:
+        """Has the load read the fixture's files and objects too."""
+        stored: list[tuple[Api, str, str | None]] = []
+        stored += [(self.fid_api, fid, text) for fid, text in self.expected["files"].items()]
+        stored += [
+            (self.s3_api, it["target"].removeprefix("/"), it["body"])
+            for it in self.expected["exchanges"]
+            if (it["user"], it["status"], it["request_headers"]) == ("root", 200, {}) and "?" not in it["target"]
+        ]
+        for api, name, text in stored:
+            body, state = (b"", State.DELETED) if text is None else (text.encode(), State.STORED)
+            self.ledger.files.append(File(api, name, len(body), hashlib.sha256(body).digest(), state=state))
 
     def upgrade(self, host: Dulse) -> None:
         if host is self.cluster.servers[0]:
             self.upgrade_first(host)
-            wait_until("the level is raised", lambda: self.level() > FOUNDER_LEVEL)
+            hosts = self.volume_hosts()
+            wait_until("the level is raised", lambda: min(map(stored_level, hosts)) > FIXTURE_LEVEL)
             say(f"raised while {self.cluster.leader().name} leads")
+            self.undeletes.can_undelete = True
         else:
             super().upgrade(host)
         self.require_level(RAISED_LEVEL)
@@ -41,11 +91,8 @@ class RaiseByOldLeader(Upgrade):
         self.cluster.make_leader(self.cluster.servers[-1])
         super().upgrade(server)
 
-    def level(self) -> int:
-        return int(get_json(self.cluster.servers[-1].master, "/cluster/health")["feature_level"])
-
     def require_level(self, expected: int) -> None:
-        if (level := self.level()) != expected:
+        if (level := get_json(self.cluster.servers[-1].master, "/cluster/health")["feature_level"]) != expected:
             raise Violation(f"the feature level is {level} {self.disks.step}, and not {expected}")
 
 
@@ -62,7 +109,7 @@ class RaiseByNewLeader(RaiseByOldLeader):
         server.binary = self.new
         server.launch()
         server.wait_until("it names the stopped server", lambda: absent.volume in server.log_tail(50))
-        self.require_level(FOUNDER_LEVEL)
+        self.require_level(FIXTURE_LEVEL)
         cluster.make_leader(server)
         absent.launch()
         self.settle()
