@@ -19,7 +19,7 @@ use dulse_s3_store::{
         store::Store,
     },
 };
-use dulse_shared::{text_file, wire::FeatureLevel};
+use dulse_shared::text_file;
 use serde_json::Value;
 
 use super::declared::{Declaration, DeclaredBucket};
@@ -45,9 +45,6 @@ impl Withdrawal {
     /// Adds the withdrawals to `file`.
     pub(super) async fn add_to(store: &Store, file: &mut Declaration) -> Result<Self> {
         let mut withdrawal = Self::default();
-        if store.catalog().feature_level().await? < FeatureLevel::DECLARATION_RECORDS {
-            return Ok(withdrawal);
-        }
         for bucket in &mut file.buckets {
             withdrawal.add_to_bucket(store, bucket).await?;
         }

@@ -44,10 +44,6 @@ impl FeatureLevel {
     pub const LEAST_SEPARATION: Self = Self(7);
     /// The level from which masters store the checksums of their catalog's pages.
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
-    /// The level from which the catalog records revoked secret keys, and declared policies.
-    pub const DECLARATION_RECORDS: Self = Self(9);
-    /// The level from which a gateway copies a compressed needle as it is stored.
-    pub const STORED_COPIES: Self = Self(9);
     /// The level from which vacuums keep recent tombstones, and record the highest key that they drop.
     pub const KEY_FLOOR: Self = Self(10);
     /// The level from which the catalog records the host names of S3's endpoints.

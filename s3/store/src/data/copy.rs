@@ -5,7 +5,6 @@
 
 use std::ops::Range;
 
-use dulse_shared::wire::FeatureLevel;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{
@@ -59,7 +58,6 @@ impl SourceNeedles {
         if object.encryption.is_some()
             || range.end - range.start <= storage.sizes.small_bytes
             || !storage.needles.has_stored_reads()
-            || storage.store.catalog().feature_level().await? < FeatureLevel::STORED_COPIES
         {
             return Ok(None);
         }

@@ -2,7 +2,6 @@
 //! bring a leaked one back.
 
 use dulse_catalog::Catalog;
-use dulse_shared::wire::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -53,9 +52,6 @@ pub(crate) async fn stage(
     access_key: &str,
     secret: StoredSecret,
 ) -> Result<()> {
-    if txn.catalog.feature_level().await? < FeatureLevel::DECLARATION_RECORDS {
-        return Ok(());
-    }
     let key = Table::RevokedSecrets.key(access_key);
     let stored = txn.get::<RevokedSecrets>(key.clone()).await?;
     let mut revoked = stored.map(|row| row.value).unwrap_or_default();
