@@ -68,7 +68,7 @@ fn scenario_the_command_line_confines_a_user_explains_decisions_and_rotates_keys
 
 #[test]
 fn usage_and_quotas_are_in_the_command_line_and_the_metrics_and_survive_a_crash() {
-    let mut server = Server::builder().flag("--s3-gc-grace=2s").start();
+    let mut server = Server::builder().flag("--s3-gc-grace=2s").flag("--s3-bucket-metrics").start();
     let root = Caller::of(&server);
     root.put("/photos", Vec::new());
     ok(&server, &["set-quota", "photos", "--size", "1KiB", "--versions", "5"]);

@@ -52,7 +52,7 @@ pub(super) fn page() -> Page {
 /// metrics exist only while they do.
 fn scrape_server_with_s3_in_use() -> Metrics {
     let ports = Server::builder().flag("--s3-website=0").flag("--s3-console=0");
-    let server = ports.flag("--s3-gc-grace=2s").start();
+    let server = ports.flag("--s3-gc-grace=2s").flag("--s3-bucket-metrics").start();
     Caller::of(&server).put("/bucket", Vec::new());
     assert!(s3(&server, &["set-quota", "bucket", "--size=1", "--versions=1"]).0);
     assert!(s3(&server, &["target", "add", "unused", "--webhook=http://hook.invalid/"]).0);

@@ -72,17 +72,18 @@ pub struct S3Args {
     /// the same on all gateways.
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
-    /// Whether /metrics includes each bucket's name, usage and quota [default: true, but false for
-    /// `dulse s3` and `dulse minio`].
+    /// Whether /metrics includes each bucket's name, usage and quota. Anyone who reaches the port can read them.
     #[arg(
         long,
         value_name = "BOOL",
         env = "DULSE_S3_BUCKET_METRICS",
         num_args = 0..=1,
         default_missing_value = "true",
-        value_parser = clap::builder::BoolishValueParser::new()
+        default_value = "false",
+        value_parser = clap::builder::BoolishValueParser::new(),
+        action = clap::ArgAction::Set
     )]
-    s3_bucket_metrics: Option<bool>,
+    s3_bucket_metrics: bool,
 }
 
 /// The address of a separate port for the console or for websites.
@@ -134,7 +135,7 @@ pub struct S3Settings {
     console_url: Option<ConsoleUrl>,
     pub config: PortConfig,
     pub(crate) gc_grace: Duration,
-    pub(crate) has_bucket_metrics: Option<bool>,
+    pub(crate) has_bucket_metrics: bool,
 }
 
 impl S3Settings {

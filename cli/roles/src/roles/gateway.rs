@@ -22,7 +22,7 @@ use super::{
     s3_listener::{GatewayPorts, S3Listener},
 };
 use crate::{
-    flags::{GatewayArgs, S3Settings, is_minio},
+    flags::{GatewayArgs, S3Settings},
     routing::remote::wait_for_cluster,
 };
 
@@ -114,8 +114,7 @@ async fn assemble(
     config.key_file = settings.key_file.clone();
     config.tokens = at.tokens.clone();
     config.gc_grace = settings.gc_grace;
-    // A standalone gateway serves its metrics to every S3 client, and MinIO shows no names to visitors.
-    config.has_bucket_metrics = settings.has_bucket_metrics.unwrap_or(is_server && !is_minio());
+    config.has_bucket_metrics = settings.has_bucket_metrics;
     let catalog = Arc::new(SelectedCatalog::new(config.catalog, settings.database));
     catalog.clone().spawn_watcher(config.name.clone(), tasks);
     config.catalog = catalog.clone();

@@ -130,6 +130,7 @@ impl Scenario {
     fn start(command_line: &Names) -> Self {
         let mut builder = Server::builder()
             .default_ports()
+            .flag("--s3-bucket-metrics")
             .flag("--volume-size-limit=32MB")
             .flag("--max-volumes=40")
             .env("DULSE_TRUSTED_CLIENTS", "127.0.0.1")
