@@ -39,10 +39,11 @@ impl RootKeyArgs {
         Ok(self.read_given()?.or_else(|| is_minio().then(default)))
     }
 
-    /// Fails if the root key would be MinIO's default, unless only this machine can connect.
-    pub(crate) fn check_default(&self, is_loopback_only: bool) -> Result<(), Exit> {
+    /// Returns whether the root key is MinIO's default because none is given. That fails unless
+    /// only this machine can connect.
+    pub(crate) fn check_default(&self, is_loopback_only: bool) -> Result<bool, Exit> {
         if !is_minio() || self.read_given()?.is_some() {
-            return Ok(());
+            return Ok(false);
         }
         let remedy = "set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD";
         if !is_loopback_only {
@@ -52,7 +53,7 @@ impl RootKeyArgs {
             )));
         }
         tracing::warn!("the S3 root key is MinIO's well-known default: {remedy}");
-        Ok(())
+        Ok(true)
     }
 
     fn read_given(&self) -> Result<Option<Keys>, Exit> {

@@ -12,6 +12,7 @@ use super::{
     bucket_dirs::BucketDirs,
     inventory, marker,
     record::ImportRecord,
+    root_key_marker::RootKeyMarker,
     takeover::{Takeover, consent},
 };
 use crate::{
@@ -23,12 +24,13 @@ use crate::{
 /// it is not a valid bucket name.
 const OWN_DIR: &str = ".dulse";
 
-/// The extra work at a server's start that the directories of `dulse minio` need: an import, and
-/// buckets to create. The default is no work.
+/// The extra work at a server's start that the directories of `dulse minio` need: an import,
+/// buckets to create, and the root key's marker. The default is no work.
 #[derive(Default)]
 pub(in crate::roles) struct MinioDirs {
     pub(in crate::roles) takeover: Option<Takeover>,
     pub(in crate::roles) buckets: BucketDirs,
+    pub(in crate::roles) root_key_marker: RootKeyMarker,
     /// MinIO's directory, if the server's own data directory is inside it.
     shared_dir: Option<PathBuf>,
 }
@@ -54,7 +56,7 @@ impl MinioDirs {
         }
         let is_new = !given.iter().any(|dir| is_minios(dir) || is_initialized(dir));
         let buckets = BucketDirs::find(given, is_new).map_err(Exit::Usage)?;
-        Ok(Self { takeover, buckets, shared_dir })
+        Ok(Self { takeover, buckets, shared_dir, ..Self::default() })
     }
 
     /// Writes the marker and record files that tell later starts the state of the import.

@@ -6,6 +6,7 @@ pub(super) mod dialect;
 mod inventory;
 mod marker;
 mod record;
+pub(super) mod root_key_marker;
 mod takeover;
 mod transfer;
 

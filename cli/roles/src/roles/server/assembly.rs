@@ -30,7 +30,7 @@ use crate::{
         gateway::{self, GatewayHost},
         lifetime::{self, RunningRoles},
         listening::{self, default_dir},
-        minio::MinioDirs,
+        minio::{MinioDirs, root_key_marker::RootKeyMarker},
         mounts,
         ready::ReadyText,
         s3_listener::{GatewayPorts, S3Listener},
@@ -46,14 +46,16 @@ pub fn run_server(args: ServerArgs) -> Result<(), Exit> {
             .map_err(Exit::Usage)?;
     }
     let bind = args.listen.bind.as_deref().or(args.listen.ip.as_deref());
-    args.s3.root_key.check_default(bind.map_or(args.cluster.peers.is_empty(), is_loopback))?;
+    let is_loopback_only = bind.map_or(args.cluster.peers.is_empty(), is_loopback);
+    let has_default_key = args.s3.root_key.check_default(is_loopback_only)?;
     let mut dirs = await_data_dirs(&args)?;
     let given_dirs = dirs.clone();
-    let minio = MinioDirs::examine(&mut dirs, &args)?;
+    let mut minio = MinioDirs::examine(&mut dirs, &args)?;
     // The `.dulse` directory inside MinIO's may be on a separate disk.
     if dirs != given_dirs {
         mounts::await_disks(&dirs);
     }
+    minio.root_key_marker = RootKeyMarker::examine(&dirs, has_default_key)?;
     let is_unlisted = omits_this_machine(&args.cluster.peers, &args.listen)?;
     let given_master_dirs = master_dirs::parse_flag(&args.master_dir, &given_dirs)?;
     if let ([only], []) = (given_dirs.as_slice(), given_master_dirs.as_slice()) {
@@ -209,6 +211,7 @@ impl PendingGateway {
     ) -> Result<GatewayPorts, Exit> {
         let Self { listener, settings, minio, at, metrics } = self;
         storage.await_volumes().await?;
+        minio.root_key_marker.leave().await;
         let config = storage.gateway_config()?;
         let own = storage.ports().master.map(|own| own.cluster.to_string());
         let others = plan.other_masters();

@@ -15,7 +15,7 @@ use dulse_volume::disk::{IDENTITY_FILE, identity_of};
 use serde::Deserialize;
 
 use super::master_dirs::MASTER_DIR;
-use crate::roles::mounts::REPLACEMENT_FILE;
+use crate::roles::{minio::root_key_marker, mounts::REPLACEMENT_FILE};
 
 /// The files that an idle server writes, in the order in which they are moved aside. The master's
 /// directory is last, so that the next start detects and finishes an interrupted move.
@@ -73,7 +73,7 @@ fn has_only_state(dir: &Path) -> io::Result<bool> {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
         let is_known = STATE.contains(&&*name)
-            || ["lost+found", REPLACEMENT_FILE].contains(&&*name)
+            || ["lost+found", REPLACEMENT_FILE, root_key_marker::FILE].contains(&&*name)
             || name.starts_with(ASIDE_PREFIX);
         if !is_known {
             return Ok(false);
