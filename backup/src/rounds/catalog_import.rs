@@ -138,9 +138,9 @@ impl CatalogImport<'_> {
     pub async fn begin(&self) -> Result<(), Exit> {
         let mut rows = vec![(RESTORE_KEY.to_owned(), Some(self.encoded(0)?))];
         // A backup without a dialect row uses AWS's dialect, regardless of the command that created
-        // this cluster.
+        // this cluster. One without a row of endpoints has yet to learn them, unlike a new cluster.
         if self.files.is_some() {
-            rows.insert(0, (Table::Dialect.prefix(), None));
+            rows.splice(0..0, [Table::Endpoints, Table::Dialect].map(|it| (it.prefix(), None)));
         }
         let commit = Commit {
             expect: vec![(RESTORE_KEY.to_owned(), 0), (finished_key(), 0)],

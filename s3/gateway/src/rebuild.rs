@@ -17,6 +17,7 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         codec::{self, Stored},
+        endpoints::recorded,
         events::targets,
         gc::garbage::{Garbage, QUEUES},
         keys::{self, Table},
@@ -191,6 +192,10 @@ impl RebuildRun {
                 report.quarantined_garbage = retained::retain_queued(storage).await?;
                 outdated_catalog::remove_marker(store, marker).await?;
             }
+        }
+        // A catalog that has lost rows may have lost endpoints too.
+        if report.was_outdated || !report.created_buckets.is_empty() {
+            recorded::learn_again(store).await?;
         }
         // A salvage may have dropped rows that the counters include.
         recount::mark(store, |_| true).await?;

@@ -7,6 +7,7 @@ mod audit;
 mod can_i;
 mod credentials;
 mod declarations;
+mod endpoints;
 mod evasion;
 mod events;
 mod fixture;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dulse_s3_gateway::gateway::Gateway;
-use dulse_s3_store::metadata::{access::identity::Dialect, dialect};
+use dulse_s3_store::metadata::{access::identity::Dialect, dialect, endpoints::recorded};
 
 use super::retry::{MAX_CONFLICTS, retry_transient};
 
@@ -30,9 +30,11 @@ pub async fn settle(gateway: &Gateway) -> Result<(), String> {
 }
 
 /// Switches the store to MinIO's dialect, even if an earlier release created it. Use it only on a
-/// store that has not served requests yet.
+/// store that has not served requests yet. The store inherits MinIO's clients, so it also begins to
+/// learn their endpoints.
 pub async fn adopt(gateway: &Gateway) -> Result<(), String> {
     retry_transient(MAX_CONFLICTS, || async {
+        recorded::learn_again(gateway.store()).await?;
         Ok(dialect::set(gateway.store(), Dialect::Minio).await?)
     })
     .await

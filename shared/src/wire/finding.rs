@@ -311,4 +311,7 @@ finding_codes! {
     // Access
     WrongCookies = "WRONG_COOKIES", Notice,
         "Limit the rate of requests in your proxy, or use a read key";
+    // S3 addressing
+    S3HostDoubtful = "S3_HOST_DOUBTFUL", Notice,
+        "Add the endpoint's host name to `--s3-domain`";
 }

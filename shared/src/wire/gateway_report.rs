@@ -44,6 +44,9 @@ pub struct GatewayReport {
     pub has_access_log: bool,
     /// Whether the access log has dropped a line in the last ten minutes.
     pub drops_log_lines: bool,
+    /// Whether the gateway has served a request in the last day that may have reached the wrong
+    /// bucket, because its host name begins with a bucket's name.
+    pub serves_doubtful_hosts: bool,
     /// The ids of the [`GatewayOrders::log_lines`] that the gateway has accepted.
     pub logged: Vec<u64>,
 }

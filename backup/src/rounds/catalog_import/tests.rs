@@ -72,7 +72,8 @@ async fn an_import_that_dies_at_any_commit_resumes_and_its_late_commits_conflict
     keys.sort();
     for applied in 0.. {
         let catalog = MemoryCatalog::default();
-        let own = [Table::Dialect.prefix(), "aOWN".to_owned()].map(|key| (key, Some("{}".into())));
+        let own = [Table::Endpoints.prefix(), Table::Dialect.prefix(), "aOWN".to_owned()];
+        let own = own.map(|key| (key, Some("{}".into())));
         let own = Commit { rows: own.into(), ..Commit::default() };
         assert_eq!(catalog.commit(&own).await, Ok(CommitOutcome::Committed));
         let stalling = Stalling { inner: &catalog, applied, sent: Mutex::default() };

@@ -251,6 +251,7 @@ fn examine_services(
     report.extend(cluster.log.findings());
     report.extend(s3_status::findings(cluster, s3));
     report.extend(s3_status::log_notice(cluster));
+    report.extend(s3_status::host_notice(cluster));
     report.extend(coding::findings(erasure_coding));
     report.extend(coding::notices(cluster, erasure_coding));
     event_targets::examine(report, cluster)

@@ -138,7 +138,8 @@ fn fault(cluster: &Cluster) -> Option<Finding> {
 
 /// The notice about gateways whose access logs drop lines.
 pub(super) fn log_notice(cluster: &Cluster) -> Option<Finding> {
-    let gateways = Vec::from_iter(cluster.gateways.dropping_log_lines(cluster.clock.boot()));
+    let dropping = cluster.gateways.reporting(|it| it.drops_log_lines, cluster.clock.boot());
+    let gateways = Vec::from_iter(dropping);
     (!gateways.is_empty()).then(|| {
         let sentence = format!(
             "the S3 access log of {} has dropped lines in the last ten minutes, because its disk is \
@@ -146,5 +147,21 @@ pub(super) fn log_notice(cluster: &Cluster) -> Option<Finding> {
             listed(&gateways, 3, ", ")
         );
         Finding::new(FindingCode::S3LogDropping, sentence)
+    })
+}
+
+/// The notice about gateways that serve doubtful hosts. It names no host, which would reveal a
+/// bucket's name to visitors.
+pub(super) fn host_notice(cluster: &Cluster) -> Option<Finding> {
+    let serving = cluster.gateways.reporting(|it| it.serves_doubtful_hosts, cluster.clock.boot());
+    let gateways = Vec::from_iter(serving);
+    (!gateways.is_empty()).then(|| {
+        let sentence = format!(
+            "the S3 gateway at {} has served requests that may have reached the wrong bucket, because \
+             their host name begins with a bucket's name: see its log, and set --s3-domain before \
+             such requests are refused",
+            listed(&gateways, 3, ", ")
+        );
+        Finding::new(FindingCode::S3HostDoubtful, sentence)
     })
 }

@@ -5,6 +5,7 @@ pub(super) mod console_redirect;
 pub(super) mod probes;
 mod reports;
 mod served_backup;
+mod unknown_hosts;
 
 use std::sync::Arc;
 
@@ -184,7 +185,11 @@ impl GatewayPort {
             entry.operation = "RedirectToConsole";
             return Ok(response);
         }
-        let mut response = self.pipeline.serve(head, body, entry).await?;
+        let pipeline = &self.pipeline;
+        let mut response = match unknown_hosts::find(pipeline, &head, &self.domains) {
+            Some(host) => Box::pin(unknown_hosts::serve(pipeline, host, head, body, entry)).await?,
+            None => pipeline.serve(head, body, entry).await?,
+        };
         if entry.operation == "GetBucketWebsite" {
             Box::pin(self.describe_website(entry, response.headers_mut())).await;
         }

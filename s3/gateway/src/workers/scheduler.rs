@@ -17,6 +17,7 @@ use dulse_s3_store::{
             range_leases::{self, Work},
         },
         dialect,
+        endpoints::recorded,
         recovery::{outdated, restore},
     },
 };
@@ -69,11 +70,12 @@ enum Worker {
     Recount,
     SecretKeys,
     RootKey,
+    Endpoints,
     BucketMetrics,
 }
 
 /// Each worker, its name, and the ticks between two of its passes.
-const WORKERS: [(Worker, &str, u32); 9] = [
+const WORKERS: [(Worker, &str, u32); 10] = [
     (Worker::Lease, "lease", 1),
     (Worker::Downloads, "downloads", 1),
     (Worker::Batches, "batches", 1),
@@ -82,6 +84,7 @@ const WORKERS: [(Worker, &str, u32); 9] = [
     (Worker::Recount, "recount", 12),
     (Worker::SecretKeys, "secret_keys", 6),
     (Worker::RootKey, "root_key", 6),
+    (Worker::Endpoints, "endpoints", 6),
     (Worker::BucketMetrics, "bucket_metrics", 2),
 ];
 
@@ -203,6 +206,7 @@ async fn log_progress(
 impl Scheduler {
     async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
         dialect::record_if_new(&self.storage.store).await?;
+        recorded::create_if_new(&self.storage.store).await?;
         self.acquire_lease().await?;
         keys.synchronize().await?;
         self.registered_at.get_or_init(|| self.storage.store.clock.boot());
@@ -368,7 +372,7 @@ impl Scheduler {
         match worker {
             Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
             Worker::BucketMetrics => true,
-            Worker::RootKey => !state.is_restoring,
+            Worker::RootKey | Worker::Endpoints => !state.is_restoring,
             Worker::Sealing | Worker::Recount | Worker::SecretKeys => {
                 state.has_lease && !state.is_restoring
             }
@@ -385,6 +389,7 @@ impl Scheduler {
                 Some(access_key) => root_keys::record(store.catalog(), access_key).await,
                 None => Ok(()),
             },
+            Worker::Endpoints => recorded::synchronize(store).await,
             Worker::Downloads => storage.downloads.renew_hold(store, storage.fids.run).await,
             Worker::Batches => storage.fids.maintain(store).await,
             Worker::Sealing => {

@@ -25,6 +25,7 @@ pub enum Table {
     FromVariables = b'D',
     DeclaredPolicies = b'E',
     Groups = b'G',
+    Endpoints = b'H',
     IdentityChanges = b'I',
     RootKeys = b'K',
     Dialect = b'M',

@@ -8,6 +8,7 @@ pub mod clock;
 pub mod codec;
 pub mod dialect;
 pub mod encryption;
+pub mod endpoints;
 pub mod events;
 pub mod gc;
 pub mod keys;

@@ -19,6 +19,7 @@ use super::{
     bucket_scope::BucketScope,
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
+    endpoints::known::KnownHosts,
     events::{
         entry::Requester, kind::Kind, room::QueueCapacityCache,
         subscribed_buckets::SubscribedBuckets,
@@ -57,6 +58,7 @@ pub struct Shared {
     pub(crate) turns: WriterQueues,
     pub keyring: Keyring,
     pub progress: Progress,
+    pub hosts: KnownHosts,
     pub(crate) queue_capacity: QueueCapacityCache,
     pub(crate) subscribed_buckets: SubscribedBuckets,
 }
@@ -90,6 +92,7 @@ impl Store {
             turns: WriterQueues::default(),
             keyring: Keyring::default(),
             progress: Progress::default(),
+            hosts: KnownHosts::default(),
             queue_capacity: QueueCapacityCache::default(),
             subscribed_buckets: SubscribedBuckets::default(),
         };

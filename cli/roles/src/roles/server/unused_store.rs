@@ -25,7 +25,7 @@ const STATE: [&str; 6] =
 /// follows it.
 const ASIDE_PREFIX: &str = "unused-";
 /// The key prefixes of the catalog rows that an idle gateway and master write. See `s3/FORMAT.md`.
-const IDLE_ROWS: [&str; 9] = ["#lineage", "#witness/", "K", "c", "d", "g", "s", "t", "z"];
+const IDLE_ROWS: [&str; 10] = ["#lineage", "#witness/", "H", "K", "c", "d", "g", "s", "t", "z"];
 /// The key prefix of the row for the access key that a gateway generates when the catalog has none.
 const GENERATED_KEY_ROW: &str = "aDULSE";
 

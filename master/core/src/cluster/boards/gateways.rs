@@ -155,13 +155,17 @@ impl GatewayBoard {
         old.map(|(report, _)| bounded_sentence(&report.address)).collect()
     }
 
-    /// The addresses of the running gateways whose access logs drop lines.
-    pub(crate) fn dropping_log_lines(&self, now: BootTime) -> BTreeSet<String> {
+    /// The addresses of the running gateways whose latest report meets `condition`.
+    pub(crate) fn reporting(
+        &self,
+        condition: impl Fn(&GatewayReport) -> bool,
+        now: BootTime,
+    ) -> BTreeSet<String> {
         let reports = self.reports.lock();
-        let dropping = reports
+        let matching = reports
             .values()
-            .filter(|(report, heard)| report.drops_log_lines && now.since(*heard) < SILENCE_LIMIT);
-        dropping.map(|(report, _)| bounded_sentence(&report.address)).collect()
+            .filter(|(report, heard)| condition(report) && now.since(*heard) < SILENCE_LIMIT);
+        matching.map(|(report, _)| bounded_sentence(&report.address)).collect()
     }
 
     /// How long ago any gateway measured the status of S3's background work.

@@ -165,6 +165,7 @@ impl Reporter {
         let measured_at = *store.progress.status_measured_at.lock();
         report.status_age_secs = measured_at.map(|at| store.clock.since(at).as_secs());
         report.totals = *store.progress.totals.lock();
+        report.serves_doubtful_hosts = store.hosts.has_tolerated_lately(store.clock.boot());
         report
     }
 

@@ -1,6 +1,6 @@
 //! The head of a request: its target in either addressing style, its query and its headers.
 
-use std::net::Ipv4Addr;
+use std::{borrow::Cow, net::Ipv4Addr};
 
 use dulse_s3_store::data::checksums::Hasher;
 pub(crate) use dulse_s3_store::protocol::headers::{METADATA_PREFIX, text_of};
@@ -15,6 +15,8 @@ use crate::api::errors::{S3Result, s3_error};
 
 pub(crate) const MAX_KEY_BYTES: usize = 1_024;
 const MAX_PARAMETERS: usize = 1_200;
+const DOMAIN_HINT: &str =
+    ". If the bucket is in the host name, add the endpoint's host name to --s3-domain";
 
 /// Query parameters and form fields that only carry a signature, in lower case.
 pub(crate) const SIGNATURE_FIELDS: [&str; 8] = [
@@ -65,15 +67,17 @@ impl Head {
                 "a query can have at most {MAX_PARAMETERS} parameters"
             ));
         }
-        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-        let hosted = host.and_then(|host| bucket_in_host(host, domains));
+        let host = host_name(&headers);
+        let hosted = host.as_deref().and_then(|host| bucket_in_host(host, domains));
         let (bucket, key) = match &hosted {
             Some(bucket) => (&**bucket, path),
             None => path.split_once('/').unwrap_or((path, "")),
         };
         if hosted.is_some() || !path.is_empty() {
             check_bucket_name(bucket).map_err(|cause| {
-                s3_error!(InvalidBucketName, "{cause}").with_element("BucketName", bucket)
+                let may_be_key = host.as_deref().is_some_and(|host| is_unlisted(host, domains));
+                let hint = if may_be_key { DOMAIN_HINT } else { "" };
+                s3_error!(InvalidBucketName, "{cause}{hint}").with_element("BucketName", bucket)
             })?;
         }
         check_key(key)?;
@@ -102,6 +106,12 @@ impl Head {
     pub fn header(&self, name: &str) -> Option<&str> {
         let value = self.headers.get(name).filter(|value| !value.is_empty())?;
         std::str::from_utf8(value.as_bytes()).ok()
+    }
+
+    /// The request's host name, if it may begin with a bucket's name although none of `domains`
+    /// covers it.
+    pub(crate) fn unlisted_host(&self, domains: &[String]) -> Option<Cow<'_, str>> {
+        host_name(&self.headers).filter(|host| is_unlisted(host, domains))
     }
 
     pub fn is_presigned(&self) -> bool {
@@ -220,11 +230,25 @@ fn combined(headers: &HeaderMap) -> S3Result<HeaderMap> {
     headers.keys().map(combine).collect()
 }
 
+/// The name in the `Host` header, in lower case, and without its port or a final dot.
+fn host_name(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    let name = headers.get(header::HOST)?.to_str().ok()?.split(':').next()?.trim_end_matches('.');
+    let has_capitals = name.bytes().any(|byte| byte.is_ascii_uppercase());
+    Some(if has_capitals { name.to_ascii_lowercase().into() } else { name.into() })
+}
+
+/// Whether `host` has several labels, and is neither an IP address nor in one of `domains`.
+fn is_unlisted(host: &str, domains: &[String]) -> bool {
+    let covers = |domain: &String| {
+        host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    host.contains('.') && host.parse::<Ipv4Addr>().is_err() && !domains.iter().any(covers)
+}
+
 /// The bucket of a virtual-hosted request: the part of `host` before the longest matching domain.
 /// `s3.DOMAIN` is an endpoint and not a bucket, because no bucket name is that short.
 fn bucket_in_host(host: &str, domains: &[String]) -> Option<String> {
-    let host = host.split(':').next()?.trim_end_matches('.').to_ascii_lowercase();
-    if domains.contains(&host) {
+    if domains.iter().any(|domain| domain == host) {
         return None;
     }
     let buckets = domains.iter().filter_map(|domain| host.strip_suffix(domain)?.strip_suffix('.'));

@@ -127,6 +127,12 @@ pub async fn authenticate(
     Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks })
 }
 
+/// Whether the request has a signature that covers its `Host` header. It does not verify that
+/// signature.
+pub(crate) fn signs_host(head: &Head, now_secs: u64) -> bool {
+    matches!(Signature::of(head, now_secs), Ok(Some(Signature::V4(it))) if it.covers_host())
+}
+
 /// Reloads the caller of a long-running request, with the caller's current permissions. `head` is
 /// already normalized.
 pub(crate) async fn reauthenticate(

@@ -173,6 +173,10 @@ impl<'a> Signature<'a> {
         is_valid.then(|| ChunkVerifier { key, context, previous: self.value.to_owned() })
     }
 
+    pub(super) fn covers_host(&self) -> bool {
+        self.signed_headers.contains(&"host")
+    }
+
     /// Rejects a request with unsigned headers that must be signed, because anyone could have added
     /// or changed them.
     pub(super) fn check_coverage(&self, head: &Head) -> S3Result<()> {
