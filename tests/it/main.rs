@@ -89,6 +89,7 @@ mod s3;
 mod s3_access;
 mod s3_anonymous;
 mod s3_client;
+mod s3_defaults;
 mod s3_encryption;
 mod s3_env;
 mod s3_events;
