@@ -90,7 +90,7 @@ function offer(group, isOffered) {
 
 /// Every other part of a message is a command between backticks.
 function asTextOrCommand(text, index) {
-  return index % 2 ? Object.assign(document.createElement('code'), { textContent: text }) : text;
+  return index % 2 ? Object.assign(document.createElement('code'), { textContent: text }) : withSpacedSizes(text);
 }
 
 /// `stage` is `input`, `refused`, `waiting`, `preview`, `needless`, `running`, `done` or `failed`.
@@ -107,7 +107,7 @@ function show(stage, message = '') {
   }
   offer(part('loss'), stage === 'preview' && Boolean(attempt.preview.loss));
   form.elements.accept.checked = false;
-  part('message').replaceChildren(...withSpacedSizes(message).split('`').map(asTextOrCommand));
+  part('message').replaceChildren(...message.split('`').map(asTextOrCommand));
   part('message').className = { refused: 'bad', failed: 'bad', done: 'good' }[stage] ?? '';
   part('progress').hidden = stage !== 'running';
   part('holder').textContent = credentials()?.holder ? `Signed in as ${credentials().holder}` : '';

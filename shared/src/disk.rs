@@ -1,7 +1,9 @@
-//! Durable creation and exclusive locking of directories, and the classes of disk errors.
+//! Durable creation and exclusive locking of directories, temporary files, and the classes of disk
+//! errors.
 
 mod failure;
 mod pinned;
+mod temporary;
 
 use std::{
     fs::{self, File},
@@ -11,7 +13,11 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 
-pub use self::{failure::DiskFailure, pinned::PinnedPath};
+pub use self::{
+    failure::DiskFailure,
+    pinned::PinnedPath,
+    temporary::{PendingFile, temporary_file},
+};
 
 /// Makes creations, renames and removals in `dir` survive a crash.
 pub fn fsync_dir(dir: &Path) -> io::Result<()> {

@@ -31,6 +31,7 @@ pub mod protocol;
 mod runtime;
 pub mod shell;
 pub mod size;
+pub mod terminal;
 pub mod text_file;
 pub mod traffic;
 pub mod version;

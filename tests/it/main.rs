@@ -55,6 +55,7 @@ mod guards;
 mod harness;
 mod health;
 mod help;
+mod hostile_names;
 mod http;
 #[cfg(target_os = "linux")]
 mod joining;

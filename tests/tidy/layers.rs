@@ -132,6 +132,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "size",
             "duration",
             "shell",
+            "terminal",
             "plural",
             "version",
             "backoff",

@@ -19,6 +19,7 @@ mod cycles;
 mod documents;
 mod layers;
 mod layout;
+mod messages;
 mod methods;
 mod modules;
 mod paths;
@@ -41,7 +42,11 @@ fn assert_tidy(violations: Vec<String>) {
 #[test]
 fn the_code_follows_every_rule() {
     assert_tidy(source::check_each_directory(|files| {
-        let rules = layout::RULES.iter().chain(&borders::RULES).chain(&platforms::RULES);
+        let rules = layout::RULES
+            .iter()
+            .chain(&borders::RULES)
+            .chain(&platforms::RULES)
+            .chain(&messages::RULES);
         let mut found: Vec<String> = rules.flat_map(|rule| files.iter().flat_map(rule)).collect();
         found.extend(methods::violations(files));
         found.extend(layers::violations(files));

@@ -21,8 +21,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_shared::disk::{
-    replace_file, {self},
+use dulse_shared::{
+    disk::{
+        replace_file, {self},
+    },
+    eprintln,
 };
 
 use super::{

@@ -17,7 +17,9 @@ use std::{
 use dulse_client::{admin::cluster_health::HealthyServer, files::client::Client};
 use dulse_shared::{
     clock::{BootTime, Clock},
+    eprintln,
     id::{ClusterId, VolumeId},
+    shell::ShellCommand,
     wire::{
         VolumeSpec,
         mirror::{TailCursor, TailHeader, TailRequest},
@@ -360,8 +362,9 @@ impl<'a> Copier<'a> {
             "it is kept despite the damage"
         };
         let message = format!(
-            "{damage}; {kept}; list the corrupt needles with `dulse volume scrub --volume {id}`, \
-             which repairs them from other replicas; `dulse status` names those that are lost"
+            "{damage}; {kept}; list the corrupt needles with `{}`, which repairs them from other \
+             replicas; `dulse status` names those that are lost",
+            ShellCommand::new("dulse volume scrub").option("--volume", id.to_string())
         );
         Err(io::Error::new(io::ErrorKind::InvalidData, message))
     }

@@ -15,7 +15,7 @@ use std::{
     path::Path,
 };
 
-use dulse_shared::{disk::replace_file, id::VolumeId};
+use dulse_shared::{disk::replace_file, eprintln, id::VolumeId};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, io, path::PathBuf};
 
-use dulse_shared::disk::replace_file;
+use dulse_shared::{disk::replace_file, eprintln};
 
 use super::{
     BackupDir, Manifest,

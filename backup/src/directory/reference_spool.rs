@@ -11,7 +11,10 @@ use std::{
     path::Path,
 };
 
-use dulse_shared::id::{Fid, VolumeId};
+use dulse_shared::{
+    disk::temporary_file,
+    id::{Fid, VolumeId},
+};
 
 /// The maximum number of fids that are buffered in memory, which take four megabytes.
 const MAX_BUFFERED: usize = 1 << 18;
@@ -29,7 +32,7 @@ pub struct ReferenceSpool {
 impl ReferenceSpool {
     /// Creates an empty spool, backed by an unnamed file in `dir`.
     pub fn new_in(dir: &Path) -> io::Result<Self> {
-        let file = tempfile::tempfile_in(dir).map_err(super::files::at(dir))?;
+        let file = temporary_file(dir).map_err(super::files::at(dir))?;
         Ok(Self { file, buffered: BTreeMap::new(), count: 0, batches: BTreeMap::new() })
     }
 

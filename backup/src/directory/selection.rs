@@ -2,6 +2,7 @@
 
 use std::{io, path::Path, str::FromStr};
 
+use dulse_shared::shell::ShellCommand;
 use time::{Date, Month, OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::retention::GenerationInfo;
@@ -56,8 +57,8 @@ impl At {
                 Self::Number(number) => format!("generation {number}"),
                 Self::Time(_) => "generation that old".to_owned(),
             };
-            let dir = dir.display();
-            io::Error::other(format!("{dir} has no {wanted}: see `dulse backup generations {dir}`"))
+            let list = ShellCommand::new("dulse backup generations").arg(dir);
+            io::Error::other(format!("{} has no {wanted}: see `{list}`", dir.display()))
         })
     }
 }

@@ -18,6 +18,7 @@ use dulse_shared::{
     disk::{
         replace_file, {self},
     },
+    eprintln,
     id::{Ttl, VolumeId},
     platform::{Space, space_at},
     size::ByteSize,

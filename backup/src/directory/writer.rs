@@ -13,6 +13,7 @@ use dulse_catalog::Export;
 use dulse_client::{error::ClientError, files::client::Client};
 use dulse_shared::{
     clock::Clock,
+    eprintln,
     id::VolumeId,
     wire::{Inventory, VolumeSpec},
 };

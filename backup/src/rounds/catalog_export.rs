@@ -9,6 +9,8 @@ use dulse_catalog::{
 };
 use dulse_shared::{
     disk::DiskFailure,
+    disk::temporary_file,
+    eprintln,
     process::{Exit, failed},
 };
 use futures_util::{StreamExt, future::join, stream};
@@ -89,7 +91,7 @@ async fn copy_all(
 /// Saves the update's remaining changes in an unnamed file, because merging them may take longer
 /// than the catalog keeps a snapshot open.
 async fn spool(update: &mut CopyUpdate<'_>, scratch: &Path) -> io::Result<File> {
-    let mut file = BufWriter::new(tokio::fs::File::from_std(tempfile::tempfile_in(scratch)?));
+    let mut file = BufWriter::new(tokio::fs::File::from_std(temporary_file(scratch)?));
     let incomplete = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
     while let Some(change) = update.next_change().await.map_err(incomplete)? {
         file.write_all(&serde_json::to_vec(&change)?).await?;

@@ -3,7 +3,10 @@
 use std::{path::Path, sync::Arc};
 
 use clap::Args;
-use dulse_shared::process::{Exit, failed, raise_open_files};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, failed, raise_open_files},
+};
 
 use crate::directory::{At, Generation, GenerationState, is_served, time_text};
 

@@ -9,7 +9,10 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use dulse_catalog::{Catalog, Problem};
 use dulse_s3::backup::GcHold;
-use dulse_shared::process::{Exit, failed};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, failed},
+};
 use futures_util::future::try_join;
 use tokio::{sync::oneshot, time::timeout};
 

@@ -7,7 +7,10 @@ use std::{
     path::Path,
 };
 
-use dulse_shared::id::{Fid, NeedleKey, Ts};
+use dulse_shared::{
+    eprintln,
+    id::{Fid, NeedleKey, Ts},
+};
 use dulse_volume::{
     disk::{FileRange, read_exact_at},
     engine::{

@@ -18,9 +18,11 @@ use dulse_s3::{
 use dulse_shared::{
     clock::Clock,
     disk::DiskFailure,
+    eprintln,
     id::VolumeId,
     plural::counted,
     process::{Exit, failed},
+    shell::ShellCommand,
 };
 use futures_util::TryFutureExt;
 use tokio::task::spawn_blocking;
@@ -327,10 +329,11 @@ impl Published {
         let vanished = &self.retained.as_ref()?.vanished;
         (!vanished.is_empty()).then(|| {
             format!(
-                "files of {} have vanished: put them back and verify the backup, or give that history up with `dulse \
-                 backup generations DIR --forget {}`",
+                "files of {} have vanished: put them back and verify the backup, or give that \
+                 history up with `{}`",
                 counted(vanished.len(), "older generation"),
-                joined(vanished, ",")
+                ShellCommand::new("dulse backup generations DIR")
+                    .option("--forget", joined(vanished, ","))
             )
         })
     }

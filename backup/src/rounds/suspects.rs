@@ -10,7 +10,7 @@ use std::{
     path::PathBuf,
 };
 
-use dulse_shared::id::VolumeId;
+use dulse_shared::{eprintln, id::VolumeId};
 
 use super::{
     catalog_copy::CatalogCopy,

@@ -13,6 +13,7 @@ use dulse_s3::HttpTransport;
 use dulse_shared::{
     id::{Fid, Ttl},
     protocol::needle_restore::RestoreMode,
+    shell::ShellCommand,
     wire::{Code, Problem},
 };
 use dulse_volume::{
@@ -219,16 +220,18 @@ impl Failure {
                 return Self { cause: NotRestored::Differs(fid), keeps_chunks: true };
             }
             Code::VolumeNotFound => format!(
-                "the cluster has no volume {volume}: bring all of it back with `dulse volume \
-                 restore {volume}`, or {UNDER_A_NEW_FID}"
+                "the cluster has no volume {volume}: bring all of it back with `{}`, or \
+                 {UNDER_A_NEW_FID}",
+                ShellCommand::new("dulse volume restore").arg(volume.to_string())
             ),
             Code::VolumeFull => format!(
                 "the disk of volume {volume} is full: free space and repeat the command, or \
                  {UNDER_A_NEW_FID}"
             ),
             Code::VolumeReadOnly => format!(
-                "volume {volume} is read-only: see `dulse volume show {volume}` and repeat the \
-                 command once it takes writes, or {UNDER_A_NEW_FID}"
+                "volume {volume} is read-only: see `{}` and repeat the command once it takes \
+                 writes, or {UNDER_A_NEW_FID}",
+                ShellCommand::new("dulse volume show").arg(volume.to_string())
             ),
             Code::CookieMismatch => {
                 format!("the key of needle {fid} now belongs to another file: {UNDER_A_NEW_FID}")

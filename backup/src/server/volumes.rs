@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use dulse_shared::{
     id::{Fid, VolumeId},
     net::gateway::Caller,
+    shell::ShellCommand,
     wire::{Code, Problem},
 };
 use dulse_volume::http::archive::{Archive, ArchivePort, ArchivedVolume, DAMAGE_ADVICE};
@@ -63,7 +64,8 @@ impl Volumes {
         if decisions.intent.deleted.contains(&id) {
             let text = format!(
                 "volume {id} was deleted before this generation of the backup: choose an earlier \
-                 one with --at, or bring the volume back with `dulse volume restore {id}`"
+                 one with --at, or bring the volume back with `{}`",
+                ShellCommand::new("dulse volume restore").arg(id.to_string())
             );
             return Err(Problem::new(Code::VolumeNotFound, text));
         }

@@ -9,8 +9,10 @@ use clap::Args;
 use dulse_cli_roles::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};
 use dulse_client::{AssignOptions, error::ClientError};
 use dulse_shared::{
+    eprintln,
     id::{Collection, Fid, ReplicaPlacement, Ttl},
     process::{Exit, Signals},
+    shell::ShellCommand,
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -87,11 +89,9 @@ impl PutArgs {
         let outcome = run_to_safe_stop(signals, put, warning).await;
         let left = client.delete_leftovers().await;
         if !left.is_empty() {
-            let fids: Vec<String> = left.iter().map(ToString::to_string).collect();
-            eprintln!(
-                "chunks of incomplete uploads remain; remove them with: dulse delete {}",
-                fids.join(" ")
-            );
+            let fids = left.iter().map(ToString::to_string);
+            let delete = fids.fold(ShellCommand::new("dulse delete"), ShellCommand::arg);
+            eprintln!("chunks of incomplete uploads remain; remove them with: {delete}");
         }
         outcome
     }

@@ -18,7 +18,7 @@ use dulse_s3_gateway::{
     audit::{self, Action, Change, Kind, Outcome, Recorder, Source},
 };
 use dulse_shared::{
-    platform,
+    eprintln, platform,
     plural::counted,
     process::one_line,
     protocol::status::{CommandReport, LineDelivery, command_event},

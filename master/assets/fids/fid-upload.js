@@ -37,6 +37,9 @@ function submit(file, signal, onProgress) {
   });
 }
 
+/// Quotes a URL for a shell, unless it is plain.
+const asShellWord = url => (/^[\w+.,:/@=-]+$/.test(url) ? url : `'${url.replaceAll("'", '%27')}'`);
+
 const notUploaded = message => `Not uploaded: ${withSpacedSizes(message)}.`;
 const failure = (name, message) => failureRow(name, notUploaded(message));
 
@@ -111,7 +114,7 @@ export function acceptUploads(onStored) {
   Object.assign($('chosen'), { multiple: true, className: 'unseen' });
   $('choose').hidden = false;
   // Behind a proxy, only the browser knows the scheme and the path.
-  $('submit-url').textContent = form.action;
+  $('submit-url').textContent = asShellWord(form.action);
   form.addEventListener('change', () => {
     uploadAll([...$('chosen').files], onStored);
     form.reset();

@@ -1,13 +1,13 @@
 //! Health findings, each of which describes one problem and its remedy. Any layer can report a
 //! finding, and `health` collects them.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ffi::OsStr};
 
-pub use dulse_shared::shell::shell_word;
 use dulse_shared::{
     id::VolumeId,
     plural::listed,
     protocol::status::FindingSummary,
+    shell::ShellCommand,
     wire::{FindingCode, Severity},
 };
 use serde::{Deserialize, Serialize};
@@ -81,7 +81,7 @@ pub struct Finding {
     pub remedy: Cow<'static, str>,
     /// Shell commands that apply the remedy. None of them destroys data without asking for `--yes`.
     #[serde(default)]
-    pub commands: Vec<String>,
+    pub commands: Vec<ShellCommand>,
     /// The machine on which `commands` must be run, while its server is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
@@ -100,7 +100,7 @@ impl Finding {
             code: code.as_str().into(),
             sentence: sentence.into(),
             remedy: code.remedy().into(),
-            commands: commands.map(str::to_owned).collect(),
+            commands: commands.map(ShellCommand::new).collect(),
             host: None,
             in_progress: IN_PROGRESS.contains(&code),
         }
@@ -128,8 +128,8 @@ impl Finding {
         Self { verdict: self.verdict.min(verdict), ..self }
     }
 
-    /// Replaces the finding's commands. Their arguments must have been quoted with [`shell_word`].
-    pub fn with_commands(self, commands: impl IntoIterator<Item = String>) -> Self {
+    /// Replaces the finding's commands.
+    pub fn with_commands(self, commands: impl IntoIterator<Item = ShellCommand>) -> Self {
         Self { commands: commands.into_iter().take(MAX_NAMED).collect(), ..self }
     }
 
@@ -164,8 +164,15 @@ impl Finding {
 }
 
 /// Returns a shell command that renames a directory to `PATH.aside`, instead of deleting it.
-pub fn move_aside(path: &str) -> String {
-    format!("mv {} {}", shell_word(path), shell_word(&format!("{path}.aside")))
+pub fn move_aside(path: impl AsRef<OsStr>) -> ShellCommand {
+    let mut aside = path.as_ref().to_owned();
+    aside.push(".aside");
+    ShellCommand::new("mv").arg(path).arg(aside)
+}
+
+/// Lists commands for a message, each between backticks.
+pub fn all_of(commands: &[ShellCommand]) -> String {
+    Vec::from_iter(commands.iter().map(|command| format!("`{command}`"))).join(" and ")
 }
 
 pub fn named(mut ids: Vec<VolumeId>) -> String {
@@ -183,12 +190,5 @@ mod tests {
         let commands = |code| Finding::new(code, "").commands;
         assert_eq!(commands(FindingCode::UpgradeNotFinalized), ["dulse cluster finalize-upgrade"]);
         assert!(commands(FindingCode::ServerGone).is_empty());
-    }
-
-    #[test]
-    fn reported_text_stays_one_argument() {
-        assert_eq!(shell_word("10.0.0.1:8080"), "10.0.0.1:8080");
-        assert_eq!(shell_word(""), "''");
-        assert_eq!(shell_word("a'; rm $x"), r"'a'\''; rm $x'");
     }
 }

@@ -7,9 +7,12 @@
 
 use std::time::Duration;
 
-use dulse_master_core::cluster::{
-    Cluster,
-    boards::{Colocation, Colocations, MasterMovePermit},
+use dulse_master_core::{
+    cluster::{
+        Cluster,
+        boards::{Colocation, Colocations, MasterMovePermit},
+    },
+    health::remove_master,
 };
 use dulse_shared::{
     id::ServerId,
@@ -119,7 +122,7 @@ fn departure_for(cluster: &Cluster, colocation: Colocation) -> ShutdownEffect {
     let is_member = |address: &str| masters.iter().any(|master| master.address == address);
     let removal = |master: &str| match masters.len() {
         1 => "it is the only master, so keep the process running".to_owned(),
-        _ => format!("to shut it down for good, first run `dulse cluster masters remove {master}`"),
+        _ => format!("to shut it down for good, first run `{}`", remove_master(master)),
     };
     match colocation {
         Colocation::SameProcess { master } if is_member(&master) => ShutdownEffect::Remains(
@@ -129,7 +132,8 @@ fn departure_for(cluster: &Cluster, colocation: Colocation) -> ShutdownEffect {
             ShutdownEffect::Remains(format!(
                 "master {master} remains on its disk, because no other disk is free to take it: keep \
                  this --dir, or add a disk and drain again; to retire a machine of --peers, run \
-                 `dulse cluster masters remove {master}`"
+                 `{}`",
+                remove_master(&master)
             ))
         }
         Colocation::SameDisk { master, .. } if is_member(&master) => {

@@ -19,6 +19,7 @@ use dulse_master_raft::finding::named;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerClient,
+    shell::ShellCommand,
     wire::{Code, Condition, CopiesChanged, Problem},
 };
 
@@ -109,7 +110,8 @@ async fn accept_one(
         let ids = named(surpassed.iter().map(|(id, _)| *id).collect());
         effect += &format!(
             "; this leaves out {ids}, where another replica is better, such as {better}: choose one with \
-             `dulse volume repair {id} --from HOST:PORT`"
+             `{}`",
+            ShellCommand::new("dulse volume repair").arg(id.to_string()).flag("--from HOST:PORT")
         );
     }
     if choices.is_empty() && !is_refused {

@@ -7,11 +7,11 @@ use dulse_master_core::{
     cluster::Cluster,
     topology::replicas::{FoundReplica, find_replicas, needs_sidecar},
 };
-use dulse_master_raft::finding::shell_word;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerClient,
     protocol::replicas::NamedReplica,
+    shell::ShellCommand,
     wire::{Code, Condition, Problem, RestoreVolume},
 };
 
@@ -89,7 +89,9 @@ fn unused_replicas<T>(
 fn refusal(id: VolumeId, replica: &FoundReplica<'_>) -> String {
     format!(
         "cannot restore volume {id}: it has a replica that is not in service, {replica}. Continue with that by \
-         `dulse volume repair {id} --from {}`, or pass --may-lose to set it aside",
-        shell_word(&replica.name())
+         `{}`, or pass --may-lose to set it aside",
+        ShellCommand::new("dulse volume repair")
+            .arg(id.to_string())
+            .option("--from", replica.name())
     )
 }

@@ -21,6 +21,7 @@ use dulse_shared::{
         pages::{PageFrame, page},
         peer::PeerError,
     },
+    shell::ShellCommand,
     wire::{Code, Problem},
 };
 use percent_encoding::percent_decode_str;
@@ -56,7 +57,7 @@ struct UploadPage {
     /// address.
     cluster: String,
     max_bytes: u64,
-    submit_url: String,
+    submit_url: ShellCommand,
 }
 
 #[derive(Template)]
@@ -129,6 +130,7 @@ pub(super) async fn files(State(state): State<HttpState>, params: Params, reques
         (FilePage { frame, is_owner, cluster, fid, file, detail, max_image_bytes }.render(), status)
     } else {
         let submit_url = state.relay.http.url(&own_address(&state, headers), "/submit");
+        let submit_url = ShellCommand::only_arg(submit_url);
         let max_bytes = state.max_needle_bytes;
         let status = if asked.is_some() { Code::Forbidden.status() } else { 200 };
         (UploadPage { frame, access, cluster, max_bytes, submit_url }.render(), status)

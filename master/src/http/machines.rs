@@ -9,7 +9,10 @@ use dulse_master_core::{
     cluster::boards::GatewayView, health::remove_master, http::view::ClusterDetails,
     topology::host_of,
 };
-use dulse_shared::net::table::{Column, Table};
+use dulse_shared::{
+    net::table::{Column, Table},
+    shell::ShellCommand,
+};
 
 use dulse_shared::protocol::server_state::ServerState;
 
@@ -99,7 +102,7 @@ impl Machine<'_> {
     }
 
     /// The command that removes the master of a stopped machine that has no volume server left.
-    pub(super) fn master_removal(&self) -> Option<String> {
+    pub(super) fn master_removal(&self) -> Option<ShellCommand> {
         let is_retired = !self.is_up() && self.is_drained();
         is_retired.then(|| Some(remove_master(&self.masters.first()?.report.address)))?
     }

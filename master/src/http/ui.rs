@@ -29,6 +29,7 @@ use dulse_shared::{
         table::{Column, FIELDS, Table},
     },
     protocol::status::{AttentionLevel, HealthState, StatusLine},
+    shell::ShellCommand,
 };
 
 use super::{
@@ -51,8 +52,9 @@ struct ClusterPage<'a> {
     machine_rows: Vec<&'a Machine<'a>>,
     has_locations: bool,
     now: Sample,
-    /// The `host:port` by which the browser reached this master.
-    here: String,
+    /// The command that starts a volume server, with the address by which the browser reached this
+    /// master.
+    volume_command: ShellCommand,
     /// Whether a file can be stored without a key.
     is_open: bool,
     is_s3_only: bool,
@@ -209,7 +211,8 @@ pub(super) async fn cluster(State(state): State<HttpState>, uri: Uri, headers: H
         table,
         has_locations,
         now: state.history.now(),
-        here: own_address(&state, &headers),
+        volume_command: ShellCommand::new("dulse volume --dir DIR")
+            .option("--master", own_address(&state, &headers)),
         is_open: state.is_open(),
         is_s3_only: state.s3_only,
     };

@@ -26,7 +26,7 @@ use dulse_s3_store::{
         store::Store,
     },
 };
-use dulse_shared::wire::Code;
+use dulse_shared::{shell::ShellCommand, wire::Code};
 
 use super::retry::{MAX_CONFLICTS, retry_transient};
 use crate::declaration::{Declaration, apply_and_log, find_target};
@@ -218,7 +218,8 @@ async fn pause(store: &Store, name: &str) -> Result<()> {
     }
     tracing::warn!(
         "S3: the target {name} is paused, because MinIO's variables no longer declare it: set them again, or run \
-         `dulse s3 target remove --force {name}`"
+         `{}`",
+        ShellCommand::new("dulse s3 target remove --force").arg(name)
     );
     Ok(())
 }

@@ -14,10 +14,22 @@ use std::{
 use parking_lot::Mutex;
 use tracing::{Event, Level, Subscriber, field::Field};
 use tracing_subscriber::{
-    Layer, filter::Targets, fmt, layer::Context, layer::SubscriberExt, util::SubscriberInitExt,
+    Layer,
+    field::RecordFields,
+    filter::Targets,
+    fmt::{
+        self, FormatFields,
+        format::{DefaultFields, Writer},
+    },
+    layer::Context,
+    layer::SubscriberExt,
+    util::SubscriberInitExt,
 };
 
-use crate::clock::{BootTime, Clock};
+use crate::{
+    clock::{BootTime, Clock},
+    terminal::escaped,
+};
 
 /// The log filter to use when `RUST_LOG` is not set. Noisy dependencies are restricted to warnings
 /// or errors.
@@ -36,11 +48,27 @@ pub fn init(is_json: bool) {
     let filter = wanted.or_else(|| DEFAULT_FILTER.parse().ok()).unwrap_or_default();
     let is_colored = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines = fmt::layer().with_writer(std::io::stderr).with_target(false).with_ansi(is_colored);
-    let lines = if is_json { lines.json().boxed() } else { lines.boxed() };
+    let lines =
+        if is_json { lines.json().boxed() } else { lines.fmt_fields(EscapedFields).boxed() };
     let started =
         tracing_subscriber::registry().with(filter).with(DuplicateFilter::default()).with(lines);
     // Only a second call fails, and the first one's choice stands.
     drop(started.try_init());
+}
+
+/// Formats a message and its fields as one escaped line.
+struct EscapedFields;
+
+impl<'a> FormatFields<'a> for EscapedFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut output: Writer<'a>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        write!(output, "{}", escaped(text))
+    }
 }
 
 /// A log layer that suppresses repeated warnings and errors. It holds the time at which each was

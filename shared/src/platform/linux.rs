@@ -9,7 +9,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{StatVfs, StatVfsMountFlags, fstatvfs, statvfs},
+    fs::{AtFlags, CWD, Mode, OFlags, StatVfs, StatVfsMountFlags, fstatvfs, linkat, open, statvfs},
     io::Errno,
     process::{Resource, getrlimit},
     time::ClockId,
@@ -77,6 +77,19 @@ pub fn max_open_files() -> Option<u64> {
 /// A path by which an open file can be opened again, with other flags.
 pub fn path_of(file: &File) -> io::Result<PathBuf> {
     Ok(format!("/proc/self/fd/{}", file.as_raw_fd()).into())
+}
+
+/// Creates a file without a name in `dir`. Fails if the file system has no such files, or if
+/// [`link_unnamed`] could not reach it, for lack of `/proc`.
+pub fn create_unnamed(dir: &Path, mode: Mode) -> io::Result<File> {
+    let file = File::from(open(dir, OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC, mode)?);
+    fs::metadata(path_of(&file)?)?;
+    Ok(file)
+}
+
+/// Gives a file from [`create_unnamed`] the name `path`, which must not exist.
+pub fn link_unnamed(file: &File, path: &Path) -> io::Result<()> {
+    Ok(linkat(CWD, path_of(file)?, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
 }
 
 /// The size and free space of the file system that holds `path`.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{StatFs, fstatfs, getpath, statfs},
+    fs::{Mode, StatFs, fstatfs, getpath, statfs},
     io::Errno,
     process::{Resource, getrlimit},
     time::ClockId,
@@ -80,6 +80,16 @@ pub fn max_open_files() -> Option<u64> {
 /// duplicate the descriptor.
 pub fn path_of(file: &File) -> io::Result<PathBuf> {
     Ok(OsString::from_vec(getpath(file)?.into_bytes()).into())
+}
+
+/// Fails, because macOS cannot create a file without a name.
+pub fn create_unnamed(_dir: &Path, _mode: Mode) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Fails, like [`create_unnamed`].
+pub fn link_unnamed(_file: &File, _path: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// The size and free space of the file system that holds `path`.

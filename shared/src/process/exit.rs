@@ -1,6 +1,14 @@
 //! How the program reports a failure: one line on stderr, and an exit code.
 
-use std::{error::Error, process::ExitCode};
+use std::{
+    error::Error,
+    io::{self, Write},
+    process::ExitCode,
+};
+
+use clap::error::{ContextKind, ContextValue};
+
+use crate::terminal::{escaped, escaped_lines};
 
 /// Why the program ends without success.
 #[derive(Debug)]
@@ -21,8 +29,10 @@ impl Exit {
     /// Prints the reason, and returns the exit code.
     pub fn report(self) -> ExitCode {
         match self {
-            Self::Clap(error) if error.use_stderr() && has_url(&error.to_string()) => {
-                eprint!("{}", without_urls(&error.to_string()));
+            Self::Clap(error) if error.use_stderr() => {
+                let text = without_urls(&with_escaped_input(error).to_string());
+                // There is nowhere to report that the terminal is gone.
+                drop(write!(io::stderr(), "{}", escaped_lines(text)));
                 ExitCode::from(2)
             }
             Self::Clap(error) => {
@@ -32,11 +42,11 @@ impl Exit {
                 ExitCode::from(code)
             }
             Self::Usage(reason) => {
-                eprintln!("error: {}", without_urls(&reason));
+                eprintln!("error: {}", escaped(without_urls(&reason)));
                 ExitCode::from(2)
             }
             Self::Failed(reason) => {
-                eprintln!("error: {reason}");
+                eprintln!("error: {}", escaped(reason));
                 ExitCode::FAILURE
             }
             Self::Reported => ExitCode::FAILURE,
@@ -45,8 +55,16 @@ impl Exit {
     }
 }
 
-fn has_url(text: &str) -> bool {
-    without_urls(text) != text
+/// Escapes the argument that a usage error repeats, whose newlines would pass for clap's own.
+fn with_escaped_input(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue]
+    {
+        if let Some(ContextValue::String(input)) = error.get(kind) {
+            let shown = escaped(input).to_string();
+            error.insert(kind, ContextValue::String(shown));
+        }
+    }
+    error
 }
 
 /// Redacts PostgreSQL URLs that may contain a password, because a usage error quotes a misplaced

@@ -4,6 +4,8 @@ use std::{io::IsTerminal, sync::Arc};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::terminal::escaped;
+
 /// The smallest transfer, in bytes, that gets a progress bar. Smaller ones finish too quickly to
 /// need one.
 const MIN_BAR_BYTES: u64 = 8 << 20;
@@ -56,5 +58,5 @@ pub fn styled(name: &str, total: Option<u64>, template: &str) -> ProgressBar {
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }
-    bar.with_message(name.to_owned())
+    bar.with_message(escaped(name).to_string())
 }

@@ -12,6 +12,7 @@ use std::{
 };
 
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
     wire::{Epoch, VolumeSpec, mirror::TailCursor},
 };

@@ -5,6 +5,8 @@
 
 use std::{io, ops::RangeInclusive};
 
+use dulse_shared::eprintln;
+
 use super::Generation;
 use crate::directory::{
     backup_file::BackupFile, damage::Damage, layers::CatalogFiles, names::LayerKind,

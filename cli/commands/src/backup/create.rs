@@ -15,8 +15,10 @@ use dulse_cli_roles::flags::{S3AdminArgs, parse_interval};
 use dulse_client::Client;
 use dulse_shared::{
     clock::Clock,
+    eprintln,
     process::{Exit, failed, restrict_file_permissions},
     protocol::status::DestinationKind,
+    terminal::escaped,
     wire::mirror::MirrorReport,
 };
 
@@ -105,7 +107,7 @@ impl BackupArgs {
         report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
         if let Some(note) = published.retention_note() {
             // The backup is published, whether or not its log can be written.
-            drop(writeln!(io::stdout(), "{note}"));
+            drop(writeln!(io::stdout(), "{}", escaped(note)));
         } else {
             eprintln!(
                 "note: {} keeps only the latest backup, so the next run also applies a mistaken delete; \

@@ -9,8 +9,10 @@ use dulse_backup::{
 };
 use dulse_cli_roles::flags::OutputArgs;
 use dulse_shared::{
+    eprintln, println,
     process::{Exit, failed},
     size::ByteSize,
+    terminal::escaped,
 };
 
 use crate::calls::{Outcome, add_table};
@@ -44,13 +46,13 @@ impl GenerationsArgs {
         if self.output.json {
             println!("{}", serde_json::to_string(&listing).map_err(failed)?);
         } else {
-            print!("{}", self.describe(&listing));
+            self.describe(&listing).lines().for_each(|line| println!("{line}"));
         }
         Ok(Outcome::Done)
     }
 
     fn describe(&self, listing: &Listing) -> String {
-        let dir = self.dir.display();
+        let dir = escaped(self.dir.display());
         let mut text = match listing.retention {
             Some(retention) => format!(
                 "{dir} keeps generations by {retention}; the older ones add {}\n",

@@ -20,11 +20,13 @@ use dulse_s3::KeyVersion;
 use dulse_shared::{
     clock::Clock,
     disk::DiskFailure,
-    platform,
+    eprintln, platform,
     plural::counted,
+    println,
     process::{Exit, failed, restrict_file_permissions},
     protocol::status::DestinationKind,
     size::ByteSize,
+    terminal::escaped,
     wire::mirror::{MirrorEvent, MirrorReport},
 };
 use tokio::time::sleep;
@@ -280,7 +282,7 @@ fn print_round(published: &Published, took: Duration) {
     }
     line.extend(published.retention_note().map(|note| format!("; {note}")));
     // A log that cannot be written must not stop the mirror.
-    drop(writeln!(io::stdout(), "{line}"));
+    drop(writeln!(io::stdout(), "{}", escaped(line)));
 }
 
 impl ForgetMirrorArgs {

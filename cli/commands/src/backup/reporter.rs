@@ -8,6 +8,7 @@ use std::{path::Path, time::Duration};
 use dulse_backup::{directory::BackupWriter, rounds::Published};
 use dulse_client::Client;
 use dulse_shared::{
+    eprintln,
     process::{Exit, failed},
     protocol::status::{
         BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem,

@@ -19,7 +19,9 @@ use dulse_cli_roles::{
 };
 use dulse_client::Client;
 use dulse_shared::{
+    eprintln,
     id::ReplicaPlacement,
+    println,
     process::{Exit, failed},
     wire::RestoreVolume,
 };

@@ -11,8 +11,11 @@ use dulse_catalog::Catalog;
 use dulse_cli_roles::flags::S3DataArgs;
 use dulse_client::Client;
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
+    println,
     process::Exit,
+    shell::ShellCommand,
     wire::{RestoreTarget, RestoreVolume},
 };
 
@@ -90,7 +93,8 @@ impl RestoreVolumeArgs {
             RestoreTarget::Assigned { url, .. } => url,
             RestoreTarget::Present { url } => {
                 eprintln!(
-                    "volume {id} is not restored: {url} has a replica; see `dulse volume repair {id}`"
+                    "volume {id} is not restored: {url} has a replica; see `{}`",
+                    ShellCommand::new("dulse volume repair").arg(id.to_string())
                 );
                 return Ok(false);
             }

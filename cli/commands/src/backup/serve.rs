@@ -18,12 +18,14 @@ use dulse_cli_roles::flags::KeyFileArgs;
 use dulse_s3::Keys;
 use dulse_shared::{
     clock::Clock,
+    eprintln,
     net::{
         metrics::{Metrics, RequestMetrics},
         port::Port,
         tasks::Tasks,
     },
     process::{Exit, failed},
+    shell::ShellCommand,
 };
 use tokio::task::spawn_blocking;
 
@@ -95,13 +97,15 @@ fn print_privately(text: &str) -> io::Result<()> {
     io::stdout().write_all(text.as_bytes())
 }
 
-/// Formats the address and the key as shell exports. None of the values needs quoting.
+/// Formats the address and the key as shell exports.
 fn shell_variables(address: SocketAddr, Keys { access_key, secret_key }: &Keys) -> String {
-    format!(
-        "export AWS_ENDPOINT_URL=http://{address}\n\
-         export AWS_ACCESS_KEY_ID={access_key}\n\
-         export AWS_SECRET_ACCESS_KEY={secret_key}\n\
-         export AWS_DEFAULT_REGION=us-east-1\n\
-         export BACKUP_FID_URL=http://{access_key}:{secret_key}@{address}\n"
-    )
+    let variables: [(_, &str); 5] = [
+        ("AWS_ENDPOINT_URL", &format!("http://{address}")),
+        ("AWS_ACCESS_KEY_ID", access_key),
+        ("AWS_SECRET_ACCESS_KEY", secret_key),
+        ("AWS_DEFAULT_REGION", "us-east-1"),
+        ("BACKUP_FID_URL", &format!("http://{access_key}:{secret_key}@{address}")),
+    ];
+    let line = |(name, value)| format!("{}\n", ShellCommand::new("export").assign(name, value));
+    variables.map(line).concat()
 }

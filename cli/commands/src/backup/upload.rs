@@ -8,6 +8,7 @@ use dulse_backup::{
 };
 use dulse_client::Client;
 use dulse_shared::{
+    eprintln,
     process::{Exit, damaged, failed},
     wire::{RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload},
 };

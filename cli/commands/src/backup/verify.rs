@@ -8,7 +8,11 @@ use std::{
 use clap::Args;
 use dulse_backup::rounds::{Verification, prepare_to_read, require_inventory};
 use dulse_cli_roles::flags::{AdminArgs, OutputArgs};
-use dulse_shared::process::{Exit, failed};
+use dulse_shared::{
+    eprintln, println,
+    process::{Exit, failed},
+    shell::ShellCommand,
+};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{reporter::Reporter, run_record::RunRecord};
@@ -67,10 +71,10 @@ impl VerifyArgs {
         if !older.is_empty() {
             eprintln!(
                 "the damage in older generations cannot be repaired, but their other files can still be \
-                 served. It is reported until they expire; only if you need none of them, run `dulse \
-                 backup generations {} --forget {}`",
-                self.dir.display(),
-                older.join(",")
+                 served. It is reported until they expire; only if you need none of them, run `{}`",
+                ShellCommand::new("dulse backup generations")
+                    .arg(&self.dir)
+                    .option("--forget", older.join(","))
             );
         }
         if damage.needs_repair() || !older.is_empty() {

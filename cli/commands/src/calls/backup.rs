@@ -4,7 +4,7 @@ use std::path::Path;
 
 use dulse_backup::directory::{CopySummary, Manifest};
 use dulse_client::error::ClientError;
-use dulse_shared::plural::counted;
+use dulse_shared::{eprintln, plural::counted};
 
 use super::{Outcome, say};
 

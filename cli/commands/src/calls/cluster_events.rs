@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use dulse_client::{error::ClientError, files::client::Client};
+use dulse_shared::terminal::escaped;
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say, utc::to_second};
@@ -66,5 +67,9 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
 
 fn print(event: &ListedEvent, json: bool) -> Result<(), ClientError> {
     let at = to_second(event.at_ms / 1_000).unwrap_or_default();
-    say::result(json, event, &format!("{at}  {:<15}  {}", event.kind.replace('_', " "), event.text))
+    say::result(
+        json,
+        event,
+        &format!("{at}  {:<15}  {}", event.kind.replace('_', " "), escaped(&event.text)),
+    )
 }

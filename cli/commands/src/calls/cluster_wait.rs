@@ -7,7 +7,7 @@ use dulse_client::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_shared::{protocol::status::HealthState, wire::FindingCode};
+use dulse_shared::{eprintln, protocol::status::HealthState, wire::FindingCode};
 use tokio::time::Instant;
 
 use super::Outcome;

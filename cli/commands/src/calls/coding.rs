@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use dulse_client::{error::ClientError, files::client::Client, retry::poll_progress};
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
     plural::counted,
     process::progress_bar::Bar,
+    shell::ShellCommand,
     size::ByteSize,
+    terminal::escaped,
     wire::{ChangeCoding, CodedVolume, CodingStage, CodingStatus, ErasureCode, ShardState},
 };
 
@@ -86,8 +89,8 @@ fn end_of(
         ChangeCoding::Decode { volume } => (volume, false),
     };
     let Some(volume) = find(status, id) else {
-        let replicated =
-            format!("volume {id} is replicated, and stays so until `dulse volume encode {id}`");
+        let encode = ShellCommand::new("dulse volume encode").arg(id.to_string());
+        let replicated = format!("volume {id} is replicated, and stays so until `{encode}`");
         return Some(if is_encoding { Err(abandoned(status, id)) } else { Ok(replicated) });
     };
     match (is_encoding, volume.stage) {
@@ -193,7 +196,7 @@ fn render(status: &CodingStatus, with_shards: bool) -> String {
         status
             .failures
             .iter()
-            .map(|failure| format!("volume {}: {}\n", failure.volume, failure.error)),
+            .map(|failure| format!("volume {}: {}\n", failure.volume, escaped(&failure.error))),
     );
     let head = ["VOLUME", "COLLECTION", "CODE", "STATE", "SHARDS", "TOLERATES", "SIZE", "STORED"];
     add_table(&mut text, head, status.volumes.iter().map(volume_row).collect());

@@ -6,7 +6,9 @@ use dulse_client::{
     admin::copies_work::Comparison, error::ClientError, files::client::Client, retry::poll_progress,
 };
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
+    shell::ShellCommand,
     wire::{ChangeCluster, ChangeCopies, Condition, CopiesChanged},
 };
 
@@ -25,7 +27,7 @@ pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Out
     while progress.left > 0 {
         polls += 1;
         if progress.done != told.0 && (progress.left != told.1 || polls >= POLLS_PER_LINE) {
-            eprintln!("{}", progress.done);
+            progress.done.lines().for_each(|line| eprintln!("{line}"));
             told = (progress.done, progress.left);
             polls = 0;
         }
@@ -43,7 +45,7 @@ pub async fn change_cluster(
 }
 
 fn print_result(result: &CopiesChanged) -> Result<Outcome, ClientError> {
-    say::data(&result.done)?;
+    say::report(&result.done)?;
     if result.is_asked {
         eprintln!("nothing was changed: pass --yes to confirm");
     }
@@ -62,7 +64,7 @@ pub async fn repair(
         return change_copies(client, &ChangeCopies::GoOnWith { volume, server, may_lose }).await;
     }
     let found = client.compare_copies(volume).await?;
-    say::data(render(volume, &found).trim())?;
+    say::report(render(volume, &found).trim())?;
     let is_sound = found.copies.iter().all(|(_, condition, _)| condition.takes_deletes());
     Ok(Outcome::of(is_sound && found.different.is_empty() && !found.copies.is_empty()))
 }
@@ -88,8 +90,10 @@ fn render(volume: VolumeId, found: &Comparison) -> String {
             let count = found.more + listed as u64;
             let differ = if count == 1 { "needle differs" } else { "needles differ" };
             format!(
-                "{count} {differ}; to keep one replica and rebuild the others, run: dulse volume \
-                 repair {volume} --from HOST:PORT"
+                "{count} {differ}; to keep one replica and rebuild the others, run: {}",
+                ShellCommand::new("dulse volume repair")
+                    .arg(volume.to_string())
+                    .flag("--from HOST:PORT")
             )
         }
     };

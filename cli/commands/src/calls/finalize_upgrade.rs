@@ -1,7 +1,10 @@
 //! `dulse cluster finalize-upgrade`: raises the cluster's feature level.
 
 use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::wire::{FeatureLevel, FinalizedUpgrade};
+use dulse_shared::{
+    eprintln,
+    wire::{FeatureLevel, FinalizedUpgrade},
+};
 
 use super::{Outcome, say};
 

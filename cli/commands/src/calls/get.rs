@@ -1,12 +1,12 @@
 //! `dulse get`: downloads needles to files or to stdout.
 //!
-//! A download goes to a temporary file in the same directory, which is renamed only once it is
+//! A download goes to a temporary file in the same directory, which gets its name only once it is
 //! complete, verified and durable. Many downloads share one sync.
 
 use std::{
     fs::{File, Permissions},
     io::{self, Seek, Write},
-    os::{fd::AsFd, unix::fs::PermissionsExt},
+    os::fd::AsFd,
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
@@ -17,21 +17,25 @@ use dulse_client::{
     files::{client::Client, download::Download},
     retry::BACKOFF,
 };
-use dulse_shared::{clock::Clock, disk, id::Fid, platform, process::progress_bar::Bar};
+use dulse_shared::{
+    clock::Clock,
+    disk::{self, PendingFile},
+    id::Fid,
+    platform,
+    process::{progress_bar::Bar, raise_open_files},
+};
 use futures_util::{StreamExt, stream};
-use tempfile::TempPath;
+
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{Outcome, say};
 
-/// The mode of a new file, before the umask is applied.
-const FILE_MODE: u32 = 0o666;
 /// The maximum number of concurrent downloads into a directory.
 const CONCURRENCY: usize = 32;
 /// The size above which downloads take turns. Each has several chunks in memory, and a progress bar.
 const LARGE_BYTES: u64 = 4 << 20;
-/// The number of files, their size, and the age from which downloads are synced and renamed.
+/// The number of files, their size, and the age from which downloads are synced and named.
 const BATCH_FILES: usize = 1_000;
 const BATCH_BYTES: u64 = 256 << 20;
 const BATCH_AGE: Duration = Duration::from_secs(1);
@@ -66,6 +70,7 @@ pub async fn get(
     let downloads = stream::iter(fids).map(fetch).buffered(concurrency);
     let mut downloads = pin!(downloads.take_until(interrupted.cancelled()));
     let mut is_complete = true;
+    let batch_files = max_batch_files();
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
     let mut batch_start = Clock::System.boot();
@@ -82,7 +87,7 @@ pub async fn get(
             }
             Err(error) => return commit(batch).and(Err(error)),
         }
-        if batch.len() >= BATCH_FILES
+        if batch.len() >= batch_files
             || batch_bytes >= BATCH_BYTES
             || Clock::System.since(batch_start) >= BATCH_AGE
         {
@@ -94,9 +99,16 @@ pub async fn get(
     commit(batch).map(|()| Outcome::of(is_complete))
 }
 
+/// The number of files in a full batch. Each stays open, so they may take a quarter of the limit.
+fn max_batch_files() -> usize {
+    raise_open_files();
+    let share = platform::max_open_files().and_then(|limit| usize::try_from(limit / 4).ok());
+    share.map_or(BATCH_FILES, |share| share.min(BATCH_FILES))
+}
+
 /// A complete download in its temporary file.
 struct Staged {
-    temporary: TempPath,
+    temporary: PendingFile,
     path: PathBuf,
     len: u64,
 }
@@ -108,11 +120,11 @@ fn commit(batch: Vec<Staged>) -> Result<(), ClientError> {
     if platform::HAS_FILE_SYSTEM_SYNC && batch.len() > MAX_SINGLE_SYNCS {
         dirs.iter().try_for_each(|dir| platform::sync_file_system(dir).map_err(failed(dir)))?;
     } else {
-        let sync = |staged: &Staged| File::open(&staged.temporary)?.sync_all();
+        let sync = |staged: &Staged| staged.temporary.file.sync_all();
         batch.iter().try_for_each(|staged| sync(staged).map_err(failed(&staged.path)))?;
     }
     for Staged { temporary, path, .. } in batch {
-        temporary.persist(&path).map_err(|error| failed(&path)(error.error))?;
+        temporary.publish(&path).map_err(failed(&path))?;
     }
     dirs.iter().try_for_each(|dir| disk::fsync_dir(dir).map_err(failed(dir)))
 }
@@ -162,25 +174,22 @@ async fn fetch_directly(
     written.map(drop)
 }
 
-/// Downloads to a temporary file in the directory of `path`, so that the rename is atomic. After a
-/// transient error, the download restarts from the beginning.
+/// Downloads to a temporary file in the directory of `path`. After a transient error, the download
+/// restarts from the beginning.
 async fn stage(
     client: &Client,
     fid: Fid,
     path: PathBuf,
     permissions: Option<Permissions>,
 ) -> Result<Staged, ClientError> {
-    let staged = tempfile::Builder::new()
-        .prefix(".dulse-part-")
-        .permissions(Permissions::from_mode(FILE_MODE))
-        .tempfile_in(disk::parent(&path));
-    let (mut file, temporary) = staged.map_err(failed(&path))?.into_parts();
+    let mut temporary = PendingFile::create(disk::parent(&path)).map_err(failed(&path))?;
+    let file = &mut temporary.file;
     if let Some(permissions) = permissions {
         file.set_permissions(permissions).map_err(failed(&path))?;
     }
     let mut backoff = BACKOFF;
     loop {
-        match fetch_to_file(client, fid, &path, &mut file).await {
+        match fetch_to_file(client, fid, &path, file).await {
             Ok(len) => return Ok(Staged { temporary, path, len }),
             Err(error) if error.is_passing() && backoff.pause().await => {}
             Err(error) => return Err(error),

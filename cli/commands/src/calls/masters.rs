@@ -2,6 +2,7 @@
 
 use dulse_client::{admin::cluster_health, error::ClientError, files::client::Client};
 use dulse_shared::{
+    eprintln,
     net::pages::in_words,
     protocol::status::is_silent,
     wire::{ChangeMasters, MasterReport, MasterRole},
@@ -30,7 +31,7 @@ pub async fn masters(
             None => find_unreachable(client, &masters).await,
         };
         add_masters(&mut text, &masters, &unreachable);
-        say::data(text.trim())?;
+        say::report(text.trim())?;
         if let (Some(ChangeMasters::Transfer(_)), Some(leader)) = (change, leader) {
             eprintln!("{} is now the leader", leader.address);
         }

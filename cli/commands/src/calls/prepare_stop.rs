@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::wire::{Code, PREPARE_STOP_ROUTE};
+use dulse_shared::{
+    eprintln,
+    wire::{Code, PREPARE_STOP_ROUTE},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Outcome;

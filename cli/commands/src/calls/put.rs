@@ -16,7 +16,7 @@ use dulse_client::{
         upload::{Stored, UploadOptions},
     },
 };
-use dulse_shared::{plural::counted, process::progress_bar::Bar};
+use dulse_shared::{disk, eprintln, plural::counted, process::progress_bar::Bar};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -146,8 +146,12 @@ struct Line<'a> {
 }
 
 fn print(stored: &Stored, file: &Path, json: bool) -> Result<(), ClientError> {
-    let text = format!("{}\t{}\t{}", stored.fid, stored.url, file.display());
-    say::result(json, &Line { stored, path: file.to_string_lossy() }, &text)
+    let path = file.to_string_lossy();
+    if json {
+        say::json(&Line { stored, path })
+    } else {
+        say::columns(&[&stored.fid, &stored.url, &path])
+    }
 }
 
 /// Copies stdin to a temporary file, because an upload needs the length in advance and rereads the
@@ -161,7 +165,7 @@ async fn spool_stdin() -> Result<Source, ClientError> {
 }
 
 fn spool(mut input: impl Read) -> io::Result<(std::fs::File, u64)> {
-    let mut file = tempfile::tempfile()?;
+    let mut file = disk::temporary_file(&std::env::temp_dir())?;
     let len = io::copy(&mut input, &mut file)?;
     Ok((file, len))
 }

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use dulse_client::{error::ClientError, files::client::Client};
 use dulse_shared::{
+    eprintln,
     plural::counted,
     wire::{AbsentServer, RecoveredServer, RecoveryReport, StartRecovery},
 };

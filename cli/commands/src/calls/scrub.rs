@@ -10,6 +10,7 @@ use dulse_shared::{
     plural::counted,
     protocol::corruption::fid_without_cookie,
     size::ByteSize,
+    terminal::escaped,
     wire::{ScrubFinding, VolumeScrub},
 };
 
@@ -57,6 +58,7 @@ fn line(
     finding: &ScrubFinding,
 ) -> String {
     let ScrubFinding { offset, key, fid, reason } = finding;
+    let reason = escaped(reason);
     let what = match (fid, key) {
         (Some(fid), _) => format!("needle {fid} cannot be read"),
         (None, Some(key)) => {

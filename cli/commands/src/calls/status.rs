@@ -12,6 +12,7 @@ use dulse_shared::{
         status::{DestinationKind, DestinationStatus, FindingSummary, HealthState, Safety},
     },
     size::ByteSize,
+    terminal::escaped,
     wire::{FindingCode, S3Status},
 };
 use serde_json::{Value, json};
@@ -33,7 +34,7 @@ pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError>
     if json {
         say::json(&status_json(&cluster))?;
     } else {
-        say::data(render(&cluster, add_machines).trim_end())?;
+        say::report(render(&cluster, add_machines).trim_end())?;
     }
     Ok(Outcome::Done)
 }
@@ -49,9 +50,8 @@ fn status_json(report: &HealthReport) -> Value {
 
 /// Like [`status`], with a row for each master, volume server and gateway instead of each machine.
 pub async fn verbose_status(client: &Client) -> Result<Outcome, ClientError> {
-    say::data(
-        render(&cluster_health::fetch_with_addresses(client).await?, add_processes).trim_end(),
-    )?;
+    let status = cluster_health::fetch_with_addresses(client).await?;
+    say::report(render(&status, add_processes).trim_end())?;
     Ok(Outcome::Done)
 }
 
@@ -130,7 +130,7 @@ fn finding_lines(status: &HealthReport) -> String {
     let mut for_operator = String::new();
     let mut in_progress = String::new();
     for (codes, sentence) in by_message(status.all_findings()) {
-        let line = format!("{}: {sentence}\n", codes.join(", "));
+        let line = format!("{}: {}\n", codes.join(", "), escaped(sentence));
         if status.is_in_progress(sentence) {
             in_progress += &format!("in progress, {line}");
         } else {
@@ -151,12 +151,14 @@ fn safety_lines(state: HealthState, safety: &Safety) -> String {
     let Safety { headline, next_step, data, service, backup, .. } = safety;
     let mut text = String::new();
     if headline.text != state.words() {
-        text += &format!("safety    {}\n", headline.text);
+        text += &format!("safety    {}\n", escaped(&headline.text));
     }
-    text.extend(next_step.iter().map(|step| format!("next      {step}\n")));
+    text.extend(next_step.iter().map(|step| format!("next      {}\n", escaped(step))));
     text += &format!("health    {}\n", state.words());
     let statements = [("data", data), ("service", service), ("backup", backup)];
-    text.extend(statements.map(|(name, statement)| format!("{name:<10}{}\n", statement.text)));
+    text.extend(
+        statements.map(|(name, statement)| format!("{name:<10}{}\n", escaped(&statement.text))),
+    );
     text
 }
 

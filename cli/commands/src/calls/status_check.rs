@@ -5,7 +5,7 @@ use dulse_client::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_shared::protocol::status::HealthState;
+use dulse_shared::{eprintln, protocol::status::HealthState};
 
 use super::{Outcome, say, status::by_message};
 
@@ -18,7 +18,7 @@ pub async fn status_check(client: &Client) -> Result<Outcome, ClientError> {
         say::data(&format!("ok: {}", status.state().words()))?;
         return Ok(Outcome::Done);
     }
-    say::data(&problems.join("\n"))?;
+    problems.iter().try_for_each(|problem| say::data(problem))?;
     eprintln!("error: the cluster needs an operator: see `dulse status`");
     Ok(Outcome::Partial)
 }

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use dulse_shared::terminal::escaped;
+
 /// Appends a table with aligned columns to `text`. A table without rows is omitted.
 pub fn add_table<const N: usize>(text: &mut String, head: [&str; N], rows: Vec<[String; N]>) {
     add_rows(text, &head, rows.into_iter().map(Vec::from).collect());
@@ -26,6 +28,10 @@ pub(super) fn add_sparse_table<const N: usize>(
 fn add_rows(text: &mut String, head: &[&str], mut rows: Vec<Vec<String>>) {
     if rows.is_empty() {
         return;
+    }
+    for cell in rows.iter_mut().flatten() {
+        let shown = escaped(&cell).to_string();
+        *cell = shown;
     }
     rows.insert(0, head.iter().map(|title| (*title).to_owned()).collect());
     let width = |column: usize| {

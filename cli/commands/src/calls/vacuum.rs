@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use dulse_client::{admin::volume_work::WorkProgress, error::ClientError, files::client::Client};
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
     plural::counted,
     protocol::undelete::DiskSpace,
     size::ByteSize,
+    terminal::escaped,
     wire::{VacuumOutcome, VolumeVacuum},
 };
 use futures_util::future::join_all;
@@ -77,7 +79,7 @@ fn render(done: &WorkProgress<VolumeVacuum>) -> String {
         for VolumeVacuum { job, last } in &server.volumes {
             let Some(last) = last else { continue };
             let place = format!("volume {} on {}", job.volume, server.server);
-            lines.push(format!("{place}: {}", in_words(last)));
+            lines.push(format!("{place}: {}", escaped(in_words(last))));
             if last.error.is_none() {
                 compacted += 1;
                 reclaimed += last.before_bytes.saturating_sub(last.after_bytes);

@@ -1,7 +1,7 @@
 //! `dulse volume show`: one volume with its replicas and shards.
 
 use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::{id::VolumeId, size::ByteSize, wire::VolumeReport};
+use dulse_shared::{id::VolumeId, size::ByteSize, terminal::escaped, wire::VolumeReport};
 use serde::Deserialize;
 
 use super::{Outcome, collections::label, say, table::add_table};
@@ -43,7 +43,7 @@ pub async fn show_volume(
     if json {
         say::json(&client.fetch_from_master::<serde_json::Value>(&path).await?)?;
     } else {
-        say::data(render(&client.fetch_from_master(&path).await?).trim_end())?;
+        say::report(render(&client.fetch_from_master(&path).await?).trim_end())?;
     }
     Ok(Outcome::Done)
 }
@@ -60,7 +60,7 @@ fn render(volume: &Volume) -> String {
     ];
     let present = fields.iter().filter(|(_, value)| !value.is_empty());
     let mut text = String::new();
-    text.extend(present.map(|(name, value)| format!("{name:<13}{value}\n")));
+    text.extend(present.map(|(name, value)| format!("{name:<13}{}\n", escaped(value))));
     let head = ["REPLICA", "ROLE", "STATE", "FILE SIZE", "NEEDLES", "GARBAGE"];
     add_table(&mut text, head, volume.replicas.iter().map(replica_row).collect());
     let shards = volume.shards.iter().enumerate();

@@ -6,7 +6,7 @@ use dulse_client::{
     admin::volume_work::{VolumeWork, Work, WorkProgress},
     error::ClientError,
 };
-use dulse_shared::process::progress_bar::Bar;
+use dulse_shared::{eprintln, process::progress_bar::Bar};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -13,6 +13,8 @@ use dulse_shared::{
     disk::{fsync_dir, parent},
     net::cluster_secret::ClusterSecret,
     process::{Exit, failed},
+    shell::ShellCommand,
+    terminal::escaped,
 };
 
 /// The mode of the secret's file: readable and writable only by its owner.
@@ -35,13 +37,14 @@ impl NewSecretArgs {
     /// Writes the secret's file, and prints instructions for distributing it.
     pub fn run(&self) -> Result<(), Exit> {
         let secret = ClusterSecret::generate().map_err(failed)?;
-        let path = self.file.display();
+        let path = escaped(self.file.display());
+        let option = ShellCommand::only_option("--cluster-secret-file", &self.file);
         let fingerprint = secret.fingerprint();
         write_new(&self.file, secret.to_text().as_bytes()).map_err(|error| self.failed(&error))?;
         let text = format!(
             "wrote a new cluster secret to {path}; its fingerprint is {fingerprint}\n\
              copy it to every server of the cluster over a secure channel,\n\
-             and start each one with --cluster-secret-file {path}\n"
+             and start each one with {option}\n"
         );
         // The file was written, so a closed stdout is not a failure.
         let _ = io::stdout().write_all(text.as_bytes());

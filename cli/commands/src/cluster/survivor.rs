@@ -9,6 +9,7 @@ use clap::{ArgMatches, parser::ValueSource};
 use dulse_cli_roles::roles::MasterDirs;
 use dulse_master::Survivor;
 use dulse_shared::{
+    eprintln,
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},

@@ -5,7 +5,9 @@ use std::time::Duration;
 use dulse_cli_roles::admin::with_progress;
 use dulse_client::Client;
 use dulse_shared::{
+    eprintln,
     plural::counted,
+    println,
     process::{Exit, failed},
     protocol::erase::{EmptyTrash, TrashEntry},
 };

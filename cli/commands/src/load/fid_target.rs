@@ -6,6 +6,7 @@
 use std::{
     fs::File,
     io::{self, BufWriter, Write},
+    os::unix::fs::OpenOptionsExt,
 };
 
 use axum::body::Bytes;
@@ -31,7 +32,8 @@ impl FidTarget {
     }
 
     fn write_fid_file(&self, fids: &[Fid]) -> io::Result<()> {
-        let mut file = BufWriter::new(File::create_new(&self.fid_file)?);
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&self.fid_file)?;
+        let mut file = BufWriter::new(file);
         fids.iter().try_for_each(|fid| writeln!(file, "{fid}"))?;
         file.flush()
     }

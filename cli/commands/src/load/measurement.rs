@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::process::{Exit, Signals};
+use dulse_shared::{
+    process::{Exit, Signals},
+    terminal::escaped_lines,
+};
 use tokio::{
     runtime::Runtime,
     signal::unix::{Signal, SignalKind, signal},
@@ -111,5 +114,5 @@ fn print(report: &Report, is_json: bool) -> io::Result<()> {
 
 /// Prints a line to stderr. Unlike `eprintln!`, this does not panic when the terminal is gone.
 fn note(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", escaped_lines(line));
 }

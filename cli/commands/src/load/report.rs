@@ -1,6 +1,6 @@
 //! The result of a run, as a table or as JSON.
 
-use dulse_shared::size::ByteSize;
+use dulse_shared::{shell::ShellCommand, size::ByteSize};
 use serde::Serialize;
 
 use super::{
@@ -95,10 +95,12 @@ impl Remaining {
         };
         match &self.location {
             ObjectLocation::Bucket(bucket) => format!(
-                "{what} in the bucket {bucket}; remove it with: aws s3 rb --force s3://{bucket}"
+                "{what} in the bucket {bucket}; remove it with: {}",
+                ShellCommand::new("aws s3 rb --force").arg(format!("s3://{bucket}"))
             ),
             ObjectLocation::FidFile(file) => {
-                format!("{what}; remove them with: xargs dulse delete < {file}")
+                let delete = ShellCommand::new("xargs dulse delete").input(file);
+                format!("{what}; remove them with: {delete}")
             }
             ObjectLocation::Fids(fids) => fids.iter().fold(
                 format!("{what}; remove them by passing these fids to `dulse delete`:"),

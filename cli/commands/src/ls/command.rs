@@ -5,6 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use dulse_cli_roles::flags::{AdminArgs, OutputArgs, parse_duration};
 use dulse_shared::{
+    eprintln,
     id::{Collection, Ts},
     process::Exit,
 };
@@ -15,6 +16,7 @@ use super::{
     fetch,
     join::Join,
     output::Output,
+    scratch::Scratch,
     wanted::Wanted,
 };
 use crate::time_range::{TimeRange, parse_time};
@@ -62,17 +64,16 @@ impl LsArgs {
         if self.deleted {
             return list_deleted(&client, self.collection.as_ref(), range, self.output.json).await;
         }
-        let spool_dir = tempfile::tempdir().map_err(failure)?;
-        let dir = spool_dir.path().to_owned();
+        let scratch = Scratch::create().map_err(failure)?;
         // The list comes first, so that each of its files is stored before its volume is read.
         let wanted = match self.compare {
             Some(path) => {
-                let dir = dir.clone();
-                Some(blocking(move || Wanted::read(&path, &dir)).await?)
+                let scratch = scratch.clone();
+                Some(blocking(move || Wanted::read(&path, scratch)).await?)
             }
             None => None,
         };
-        let mut listing = fetch::fetch_all(&client, self.collection.as_ref(), &dir).await?;
+        let mut listing = fetch::fetch_all(&client, self.collection.as_ref(), &scratch).await?;
         // The manifests of a lost volume may have chunks in others.
         let named = wanted.iter().flat_map(|wanted| wanted.fids.volumes());
         let absent = named.filter(|id| !listing.volumes.contains_key(id));

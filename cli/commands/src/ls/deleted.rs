@@ -1,7 +1,7 @@
 //! `dulse ls --deleted`: the last version of each file that is deleted.
 
 use dulse_client::Client;
-use dulse_shared::{id::Collection, process::Exit};
+use dulse_shared::{eprintln, id::Collection, process::Exit};
 
 use super::{errors::failure, fetch::unknown_collection, output::Output};
 use crate::{time_range::TimeRange, undelete::Searcher};

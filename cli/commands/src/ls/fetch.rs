@@ -1,10 +1,6 @@
 //! Spools the listing of each volume, from whichever replica can give it whole.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_backup::directory::inventory;
 use dulse_client::{Client, Code, HealthyServer};
@@ -21,6 +17,7 @@ use tokio::time::timeout;
 use super::{
     buckets::Buckets,
     errors::failure,
+    scratch::{Scratch, Stream},
     spool::{Spool, SpoolWriter},
 };
 
@@ -55,7 +52,7 @@ enum Fetched {
 pub(super) async fn fetch_all(
     client: &Client,
     collection: Option<&Collection>,
-    dir: &Path,
+    scratch: &Arc<Scratch>,
 ) -> Result<Listing, Exit> {
     let mut specs = inventory(client).await.map_err(failed)?.volumes;
     specs.retain(|spec| collection.is_none_or(|wanted| spec.collection == *wanted));
@@ -66,9 +63,10 @@ pub(super) async fn fetch_all(
     }
     let servers = &client.health().await.map_err(failed)?.servers;
     let bar = styled("listing", Some(specs.len() as u64), "{msg} {pos} of {len} volumes");
-    let fetch = async |spec: VolumeSpec| (fetch_volume(client, servers, spec.id, dir).await, spec);
+    let fetch =
+        async |spec: VolumeSpec| (fetch_volume(client, servers, spec.id, scratch).await, spec);
     let mut fetches = stream::iter(specs).map(fetch).buffer_unordered(CONCURRENCY);
-    let references = Buckets::new(dir.join("references"));
+    let references = Buckets::new(Arc::clone(scratch));
     let mut listing = Listing { volumes: BTreeMap::new(), references, problems: Vec::new() };
     while let Some((fetched, spec)) = fetches.next().await {
         listing.add(spec, fetched?)?;
@@ -111,7 +109,7 @@ async fn fetch_volume(
     client: &Client,
     servers: &[HealthyServer],
     id: VolumeId,
-    dir: &Path,
+    scratch: &Arc<Scratch>,
 ) -> Result<Fetched, Exit> {
     let mut partial = None;
     let mut reason = String::new();
@@ -137,7 +135,7 @@ async fn fetch_volume(
             "it has moved to a new server".clone_into(&mut reason);
             break;
         };
-        match download(client, server, id, dir.join(format!("volume-{id}-{attempt}"))).await? {
+        match download(client, server, id, scratch.stream()).await? {
             Ok(spool) if spool.unreadable.is_none() || attempt + 1 >= holders.len() => {
                 return Ok(Fetched::Spooled(spool));
             }
@@ -159,14 +157,14 @@ async fn download(
     client: &Client,
     server: &HealthyServer,
     id: VolumeId,
-    path: PathBuf,
+    lines: Stream,
 ) -> Result<Result<Spool, String>, Exit> {
     let address = &server.cluster_url;
     let mut pieces = match client.peers().download(address, &format!("{ROUTE}?volume={id}")).await {
         Ok(body) => body.into_data_stream(),
         Err(error) => return Ok(Err(error.to_string())),
     };
-    let mut writer = SpoolWriter::create(path).map_err(failure)?;
+    let mut writer = SpoolWriter::new(lines);
     loop {
         match timeout(SILENCE_LIMIT, pieces.next()).await {
             Ok(Some(Ok(piece))) => writer.append(&piece).map_err(failure)?,

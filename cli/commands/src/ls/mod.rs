@@ -10,6 +10,7 @@ mod errors;
 mod fetch;
 mod join;
 mod output;
+mod scratch;
 mod spool;
 mod wanted;
 

@@ -9,6 +9,7 @@ use dulse_backup::directory::time_text;
 use dulse_shared::{
     id::{Collection, Fid, Ts},
     protocol::listing::ListedNeedle,
+    terminal::escaped,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -91,14 +92,13 @@ impl Output {
                 metadata,
                 chunks,
             };
-            serde_json::to_writer(&mut self.stdout, &file)?;
-            return writeln!(self.stdout);
+            return writeln!(self.stdout, "{}", escaped(serde_json::to_string(&file)?));
         }
         if let Some(state) = state {
             write!(self.stdout, "{state}\t")?;
         }
         let time = time_text(deleted_ms.unwrap_or(written_ms));
-        writeln!(self.stdout, "{fid}\t{size}\t{time}\t{}\t{}", as_column(mime), as_column(name))
+        writeln!(self.stdout, "{fid}\t{size}\t{time}\t{}\t{}", escaped(mime), escaped(name))
     }
 
     pub(super) fn missing(&mut self, fid: Fid) -> io::Result<()> {
@@ -112,9 +112,4 @@ impl Output {
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.stdout.flush()
     }
-}
-
-/// Anyone can choose a file's name, so it must not begin a line or a column, or control the terminal.
-fn as_column(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
 }

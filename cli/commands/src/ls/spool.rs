@@ -2,9 +2,7 @@
 
 use std::{
     collections::HashMap,
-    fs::File,
-    io::{self, BufRead, BufReader, Write},
-    path::PathBuf,
+    io::{self, BufRead},
 };
 
 use dulse_shared::{
@@ -12,12 +10,14 @@ use dulse_shared::{
     protocol::listing::{ListedNeedle, ListingLine},
 };
 
+use super::scratch::Stream;
+
 /// The most bytes that are written between syncs. The kernel would otherwise write half a minute's
 /// worth at once, and a server on the same disk would wait for that.
 const UNSYNCED_BYTES: usize = 1 << 20;
 
 pub(super) struct Spool {
-    path: PathBuf,
+    lines: Stream,
     /// For each key that was written during the listing, the number of its last line.
     last_lines: HashMap<NeedleKey, usize>,
     /// The number of records that could not be read, and the reason for the first.
@@ -26,11 +26,10 @@ pub(super) struct Spool {
     pub(super) references: Vec<[Fid; 2]>,
 }
 
-/// Writes a listing to its spool file. It examines each piece on arrival, so that its use of the CPU is
+/// Writes a listing to its spool. It examines each piece on arrival, so that its use of the CPU is
 /// as even as the server's pace.
 pub(super) struct SpoolWriter {
     spool: Spool,
-    file: File,
     unsynced_bytes: usize,
     /// The start of a line whose end has not arrived.
     partial_line: Vec<u8>,
@@ -40,25 +39,17 @@ pub(super) struct SpoolWriter {
 }
 
 impl SpoolWriter {
-    pub(super) fn create(path: PathBuf) -> io::Result<Self> {
-        let file = File::create(&path)?;
+    pub(super) fn new(lines: Stream) -> Self {
         let spool =
-            Spool { path, last_lines: HashMap::new(), unreadable: None, references: Vec::new() };
-        Ok(Self {
-            spool,
-            file,
-            unsynced_bytes: 0,
-            partial_line: Vec::new(),
-            line_count: 0,
-            end: None,
-        })
+            Spool { lines, last_lines: HashMap::new(), unreadable: None, references: Vec::new() };
+        Self { spool, unsynced_bytes: 0, partial_line: Vec::new(), line_count: 0, end: None }
     }
 
     pub(super) fn append(&mut self, piece: &[u8]) -> io::Result<()> {
-        self.file.write_all(piece)?;
+        self.spool.lines.append(piece)?;
         self.unsynced_bytes += piece.len();
         if self.unsynced_bytes >= UNSYNCED_BYTES {
-            self.file.sync_data()?;
+            self.spool.lines.sync()?;
             self.unsynced_bytes = 0;
         }
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
@@ -101,7 +92,7 @@ impl Spool {
         &self,
         mut visit: impl FnMut(ListedNeedle) -> io::Result<()>,
     ) -> io::Result<()> {
-        for (number, line) in BufReader::new(File::open(&self.path)?).lines().enumerate() {
+        for (number, line) in self.lines.reader().lines().enumerate() {
             if let ListingLine::Needle(needle) = serde_json::from_str(&line?)?
                 && self.last_lines.get(&needle.fid.key).is_none_or(|last| *last == number)
             {
@@ -115,6 +106,7 @@ impl Spool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ls::scratch::Scratch;
 
     const LISTING: &str = r#"{"needle":{"fid":"3,01637037d6","size":1,"stamp":1}}
  {"unreadable":"why"}
@@ -122,8 +114,8 @@ mod tests {
 "end"
 "#;
 
-    fn spool(dir: &tempfile::TempDir, listing: &str, piece_bytes: usize) -> Result<Spool, String> {
-        let mut writer = SpoolWriter::create(dir.path().join("spool")).unwrap();
+    fn spool(listing: &str, piece_bytes: usize) -> Result<Spool, String> {
+        let mut writer = SpoolWriter::new(Scratch::create().unwrap().stream());
         for piece in listing.as_bytes().chunks(piece_bytes) {
             writer.append(piece).unwrap();
         }
@@ -132,9 +124,8 @@ mod tests {
 
     #[test]
     fn a_listing_is_the_same_however_it_is_cut_into_pieces() {
-        let dir = tempfile::tempdir().unwrap();
         for piece_bytes in 1..=LISTING.len() {
-            let spool = spool(&dir, LISTING, piece_bytes).unwrap();
+            let spool = spool(LISTING, piece_bytes).unwrap();
             let mut sizes = Vec::new();
             let visit = |needle: ListedNeedle| {
                 sizes.push(needle.size);
@@ -148,11 +139,10 @@ mod tests {
 
     #[test]
     fn a_listing_without_its_whole_last_line_is_incomplete() {
-        let dir = tempfile::tempdir().unwrap();
         for len in 0..LISTING.len() {
-            let reason = spool(&dir, &LISTING[..len], 7).err();
+            let reason = spool(&LISTING[..len], 7).err();
             assert_eq!(reason.as_deref(), Some("the listing ends too early"));
         }
-        assert_eq!(spool(&dir, "{\"failed\":\"why\"}\n", 7).err().as_deref(), Some("why"));
+        assert_eq!(spool("{\"failed\":\"why\"}\n", 7).err().as_deref(), Some("why"));
     }
 }

@@ -6,10 +6,11 @@ use std::{
     io::{self, BufRead, BufReader, Read},
     os::fd::AsFd,
     path::Path,
+    sync::Arc,
     time::SystemTime,
 };
 
-use super::buckets::Buckets;
+use super::{buckets::Buckets, scratch::Scratch};
 use crate::{restore::parse_entry, time_range};
 
 /// The maximum length of a line, which may be a file's URL.
@@ -22,13 +23,13 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn read(path: &Path, spool_dir: &Path) -> io::Result<Self> {
-        Self::read_from(path, spool_dir).map_err(|error| {
+    pub(super) fn read(path: &Path, scratch: Arc<Scratch>) -> io::Result<Self> {
+        Self::read_from(path, scratch).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot compare with {}: {error}", path.display()))
         })
     }
 
-    fn read_from(path: &Path, spool_dir: &Path) -> io::Result<Self> {
+    fn read_from(path: &Path, scratch: Arc<Scratch>) -> io::Result<Self> {
         let file = if path == Path::new("-") {
             File::from(io::stdin().as_fd().try_clone_to_owned()?)
         } else {
@@ -40,7 +41,7 @@ impl Wanted {
         let now = time_range::now();
         let time = if metadata.is_file() { metadata.modified()?.min(now) } else { now };
 
-        let mut fids = Buckets::new(spool_dir.join("wanted"));
+        let mut fids = Buckets::new(scratch);
         let mut line = Vec::new();
         for number in 1_u64.. {
             line.clear();
@@ -65,7 +66,7 @@ impl Wanted {
             }
         }
         fids.flush()?;
-        if fids.volumes().is_empty() {
+        if fids.volumes().next().is_none() {
             return Err(io::Error::other("it lists no fid, so its query has probably failed"));
         }
         Ok(Self { fids, time })

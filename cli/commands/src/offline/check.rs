@@ -6,6 +6,7 @@ use std::{path::PathBuf, sync::Arc};
 use clap::Args;
 use dulse_shared::{
     clock::Clock,
+    println,
     process::{Exit, failed},
 };
 use dulse_volume::{

@@ -8,7 +8,9 @@ use std::{
 use clap::Args;
 use dulse_shared::{
     clock::Clock,
+    eprintln,
     id::{Collection, VolumeId},
+    println,
     process::{Exit, failed, restrict_file_permissions},
 };
 use dulse_volume::{

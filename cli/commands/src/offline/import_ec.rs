@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
+    println,
     process::{Exit, failed, one_line},
 };
 use dulse_volume::{

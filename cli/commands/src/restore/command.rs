@@ -1,7 +1,7 @@
 //! Runs `dulse restore`, and ends it with a summary and an exit code.
 
 use dulse_cli_roles::admin::with_progress;
-use dulse_shared::{plural::counted, process::Exit};
+use dulse_shared::{eprintln, plural::counted, process::Exit};
 
 use super::{
     args::{RestoreDataArgs, Target},
@@ -63,7 +63,7 @@ impl RestoreDataArgs {
         }
         if let (Target::Objects(target), 1..) = (target, noncurrent_versions) {
             lines.push(format!(
-                "left out {}, which an existing bucket does not take: run {}",
+                "left out {}, which an existing bucket does not take: run `{}`",
                 counted(noncurrent_versions, "noncurrent version"),
                 objects::versions_command(source, target, source.generation.number)
             ));

@@ -12,7 +12,7 @@ use dulse_s3::{Gateway, KeyFile};
 use dulse_s3_gateway::import::from_backup::{
     KeyScope, ObjectTarget, Presence, RestoreReport, RestoreRequest, presence, restore_objects,
 };
-use dulse_shared::{net::tasks::Tasks, process::Exit, shell::shell_word};
+use dulse_shared::{net::tasks::Tasks, process::Exit, shell::ShellCommand};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -91,37 +91,39 @@ async fn open(generation: Arc<Generation>, key_file: Option<KeyFile>) -> Result<
 }
 
 /// The command that copies all versions of a target in a generation into a new bucket.
-pub(super) fn versions_command(source: &Source, target: &ObjectTarget, number: u64) -> String {
-    format!(
-        "`dulse restore {} --to NEW-BUCKET {}{}`",
-        shell_word(&target.to_string()),
-        source.flags(number),
-        cluster_flags(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()))
-    )
+pub(super) fn versions_command(
+    source: &Source,
+    target: &ObjectTarget,
+    number: u64,
+) -> ShellCommand {
+    let restore = ShellCommand::new("dulse restore").arg(target.argument()).flag("--to NEW-BUCKET");
+    let typed = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
+    with_cluster_flags(source.select(restore, number), typed)
 }
 
-/// Repeats the typed flags that select the cluster and its keys, each after a space. Without them,
-/// a pasted command could reach another cluster.
-fn cluster_flags(mut args: impl Iterator<Item = String>) -> String {
-    let mut flags = String::new();
+/// Repeats the typed flags that select the cluster and its keys. Without them, a pasted command
+/// could reach another cluster.
+fn with_cluster_flags(
+    mut command: ShellCommand,
+    mut args: impl Iterator<Item = String>,
+) -> ShellCommand {
     while let Some(arg) = args.next() {
         let (name, value) =
             arg.split_once('=').map_or((&*arg, None), |(name, it)| (name, Some(it)));
-        if CLUSTER_FLAGS.contains(&name) {
+        if let Some(name) = CLUSTER_FLAGS.into_iter().find(|flag| *flag == name) {
             let value = value.map(str::to_owned).or_else(|| args.next()).unwrap_or_default();
             // The URL may contain a password.
-            let value = if name == "--catalog-url" { "URL" } else { &value };
-            flags += &format!(" {name} {}", shell_word(value));
+            command = command.option(name, if name == "--catalog-url" { "URL" } else { &value });
         }
     }
-    flags
+    command
 }
 
 async fn explain_absence(source: &Source, backup: &Gateway, target: &ObjectTarget) -> String {
     let Search { current, deleted } = search(source, backup, target).await;
     let absence = match (current, deleted) {
         (None, Some(number)) => format!(
-            "{target} is behind a delete marker in every generation that has it: {} returns its \
+            "{target} is behind a delete marker in every generation that has it: `{}` returns its \
              versions, which `aws s3api list-object-versions` lists",
             versions_command(source, target, number)
         ),
@@ -130,6 +132,7 @@ async fn explain_absence(source: &Source, backup: &Gateway, target: &ObjectTarge
     if let KeyScope::Key(key) = &target.scope {
         let prefix = ObjectTarget { scope: KeyScope::Prefix(format!("{key}/")), ..target.clone() };
         if presence(backup, &prefix).await == Ok(Presence::Current) {
+            let prefix = ShellCommand::only_arg(prefix.argument());
             return format!("{absence}. For the keys below it, write {prefix}");
         }
     }
@@ -170,7 +173,8 @@ mod tests {
     fn a_suggested_command_reaches_the_same_cluster_and_shows_no_password() {
         let typed = "dulse restore s3://b --master a:1 --overwrite --s3-key-file=/keys --at 2 \
                      --catalog-url postgres://user:password@host";
-        let flags = cluster_flags(typed.split(' ').map(str::to_owned));
-        assert_eq!(flags, " --master a:1 --s3-key-file /keys --catalog-url URL");
+        let command =
+            with_cluster_flags(ShellCommand::new("dulse"), typed.split(' ').map(str::to_owned));
+        assert_eq!(command, "dulse --master a:1 --s3-key-file /keys --catalog-url URL");
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use dulse_backup::directory::{GenerationInfo, time_text};
 use dulse_s3_gateway::import::from_backup::{Amount, Omission, Outcome, RestoreReport};
-use dulse_shared::{id::Fid, size::ByteSize};
+use dulse_shared::{id::Fid, size::ByteSize, terminal::escaped};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -134,7 +134,7 @@ impl Report {
         subject["outcome"] = json!(word);
         let mut line = format!("{word} {name}");
         if let Outcome::Failed(cause) = outcome {
-            line = format!("{line}: {}", cause.replace(char::is_control, " "));
+            line = format!("{line}: {cause}");
             subject["message"] = json!(cause);
         }
         self.print(&line, &subject);
@@ -143,7 +143,7 @@ impl Report {
     fn print(&self, text: &str, json: &Value) {
         let line: &dyn fmt::Display = if self.is_json { json } else { &text };
         // A closed pipe must not stop a restore halfway.
-        let _ = writeln!(std::io::stdout(), "{line}");
+        let _ = writeln!(std::io::stdout(), "{}", escaped(line));
     }
 }
 
@@ -168,7 +168,7 @@ impl RestoreReport for Report {
 
     fn object(&self, bucket: &str, key: &str, version_id: Option<&str>, outcome: Outcome) {
         let version = version_id.map(|id| format!(" (version {id})")).unwrap_or_default();
-        let name = format!("s3://{bucket}/{}{version}", key.escape_debug());
+        let name = format!("s3://{bucket}/{key}{version}");
         self.record(
             &name,
             json!({"bucket": bucket, "key": key, "version_id": version_id}),

@@ -8,8 +8,9 @@ use dulse_backup::{
 };
 use dulse_cli_roles::flags::S3DataArgs;
 use dulse_shared::{
+    eprintln,
     process::{Exit, failed},
-    shell::shell_word,
+    shell::ShellCommand,
 };
 
 pub(super) struct Source {
@@ -30,9 +31,9 @@ impl Source {
         kinship(&own.to_string(), &*data.admin.catalog()?, &self.generation.manifest).await
     }
 
-    /// The flags that select a generation of this backup, as they are typed in a shell.
-    pub(super) fn flags(&self, number: u64) -> String {
-        format!("--from {} --at {number}", shell_word(&self.generation.dir().to_string_lossy()))
+    /// Adds the flags that select a generation of this backup.
+    pub(super) fn select(&self, command: ShellCommand, number: u64) -> ShellCommand {
+        command.option("--from", self.generation.dir()).option("--at", number.to_string())
     }
 
     /// The directory's other generations, newest first.
@@ -67,20 +68,21 @@ impl Source {
         }
     }
 
-    /// The advice that lists the older generations. `None` if there are none.
-    pub(super) fn older_generations(&self, overwrites: bool) -> Option<String> {
+    /// The lines that list the older generations. Empty if there are none.
+    pub(super) fn older_generations(&self, overwrites: bool) -> Vec<String> {
         let mut older = self.other_infos();
         older.retain(|info| info.number < self.generation.number);
-        let lines: Vec<String> = older.into_iter().map(describe).collect();
+        if older.is_empty() {
+            return Vec::new();
+        }
         let caution = if overwrites { " without --overwrite," } else { "" };
-        (!lines.is_empty()).then(|| {
-            format!(
-                "what was deleted or changed before generation {} is not restored: for that, \
-                 repeat the command{caution} with --at and one of these:\n  {}",
-                self.generation.number,
-                lines.join("\n  ")
-            )
-        })
+        let mut lines = vec![format!(
+            "what was deleted or changed before generation {} is not restored: for that, repeat the \
+             command{caution} with --at and one of these:",
+            self.generation.number
+        )];
+        lines.extend(older.into_iter().map(|info| format!("  {}", describe(info))));
+        lines
     }
 }
 

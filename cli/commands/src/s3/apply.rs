@@ -42,7 +42,7 @@ impl ApplyArgs {
         let mut is_empty = true;
         let report = |line: String| {
             is_empty = false;
-            print_line(&line);
+            line.lines().for_each(print_line);
         };
         admin.apply(&declaration, self.dry_run, report).await.map_err(request_failed)?;
         if is_empty {

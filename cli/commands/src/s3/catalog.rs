@@ -9,7 +9,10 @@ use dulse_cli_roles::{
     flags::{OutputArgs, S3AdminArgs},
     s3_catalog::S3Catalog,
 };
-use dulse_shared::process::{Exit, request_failed};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, request_failed},
+};
 
 use super::{catalog_test::TestArgs, migration_progress::MigrationProgress, output::print_line};
 

@@ -3,7 +3,10 @@
 use clap::{Args, ValueEnum};
 use dulse_cli_roles::flags::S3AdminArgs;
 use dulse_s3::dialect_admin::{self, Dialect};
-use dulse_shared::process::{Exit, request_failed};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, request_failed},
+};
 
 use super::{keys::connect, output::print_line};
 
@@ -48,7 +51,8 @@ impl DialectArgs {
         let name = name_of(wanted);
         if wanted != current {
             let review = dialect_admin::review(&admin, wanted).await.map_err(request_failed)?;
-            print_line(&format!("in the dialect {name}:\n  {}", review.effects.join("\n  ")));
+            print_line(&format!("in the dialect {name}:"));
+            review.effects.iter().for_each(|effect| print_line(&format!("  {effect}")));
             refuse("nothing was changed", &review.obstacles)?;
             if !self.yes {
                 eprintln!("nothing was changed: add --yes");
@@ -78,5 +82,7 @@ fn refuse(outcome: &str, obstacles: &[String]) -> Result<(), Exit> {
     if obstacles.is_empty() {
         return Ok(());
     }
-    Err(Exit::Failed(format!("{outcome}:\n  {}", obstacles.join("\n  "))))
+    eprintln!("error: {outcome}:");
+    obstacles.iter().for_each(|obstacle| eprintln!("  {obstacle}"));
+    Err(Exit::Reported)
 }

@@ -14,7 +14,7 @@ use dulse_shared::{
     clock::Clock,
     net::peer::{PeerClient, PeerError},
     process::{Exit, request_failed},
-    shell::shell_word,
+    shell::ShellCommand,
 };
 use serde::de::IgnoredAny;
 
@@ -55,12 +55,13 @@ pub(super) async fn print_env(
         None => find_endpoint(&*catalog, &admin.cluster).await?,
     };
     let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
-    let [access_key, secret_key, endpoint] =
-        [&access_key, &secret_key, &endpoint].map(|text| shell_word(text));
-    print_line(&format!(
-        "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
-         AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1 AWS_DEFAULT_REGION=us-east-1"
-    ));
+    let export = ShellCommand::new("export")
+        .assign("AWS_ACCESS_KEY_ID", access_key)
+        .assign("AWS_SECRET_ACCESS_KEY", secret_key)
+        .assign("AWS_ENDPOINT_URL", endpoint)
+        .assign("AWS_REGION", "us-east-1")
+        .assign("AWS_DEFAULT_REGION", "us-east-1");
+    print_line(export.as_str());
     Ok(())
 }
 

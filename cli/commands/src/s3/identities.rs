@@ -329,7 +329,7 @@ impl ListArgs {
 }
 
 fn summary(identity: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().escape_debug().to_string();
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut columns = vec![text(identity.get("url").unwrap_or(&identity["name"]))];
     let inline = identity["policies"].as_object().into_iter().flatten();
     columns.extend(inline.map(|(name, _)| format!("policy {name}")));
@@ -344,7 +344,7 @@ fn summary(identity: &Value) -> String {
         columns.extend(value.map(|value| format!("{label} {}", text(value))));
     }
     let tags = identity["tags"].as_object().into_iter().flatten();
-    columns.extend(tags.map(|(key, value)| format!("{}={}", key.escape_debug(), text(value))));
+    columns.extend(tags.map(|(key, value)| format!("{key}={}", text(value))));
     let marks = [
         ("is_built_in", "(built in)"),
         ("is_disabled", "(disabled)"),

@@ -13,7 +13,7 @@ use dulse_s3::{
     check_bucket_name,
 };
 use dulse_s3_gateway::import::{Source, describe_uploads, open_drive, refuse_unsupported};
-use dulse_shared::{net::tasks::Tasks, process::Exit, size::ByteSize};
+use dulse_shared::{eprintln, net::tasks::Tasks, process::Exit, size::ByteSize};
 use serde_json::json;
 
 use super::output::print_line;

@@ -7,7 +7,10 @@ use dulse_cli_roles::flags::{
     KeyFileArgs, OutputArgs, S3AdminArgs, parse_duration, parse_interval,
 };
 use dulse_s3::{AccessAdmin, KeyInfo, Permission};
-use dulse_shared::process::{Exit, request_failed};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, request_failed},
+};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 

@@ -11,8 +11,10 @@ use dulse_cli_roles::{
 };
 use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
 use dulse_shared::{
+    eprintln,
     id::VolumeId,
     process::{Exit, failed, request_failed},
+    shell::ShellCommand,
     size::ByteSize,
     wire::Commit,
 };
@@ -316,16 +318,18 @@ fn print_lost_settings(report: &RebuildReport) {
 fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64) -> Vec<String> {
     let mut steps = Vec::new();
     for (bucket, count) in &report.bucket_conflicts {
+        let option = ShellCommand::only_option("--into-bucket", bucket);
         steps.push(format!(
             "{count} objects stay in quarantine, because they belong to another bucket named {bucket}: if the current \
-             owner may read them, add `--into-bucket {bucket}`; to restore their own bucket, delete the current \
+             owner may read them, add `{option}`; to restore their own bucket, delete the current \
              one first; to do without them, run `dulse s3 rebuild --restore-nothing`"
         ));
     }
     for id in unavailable {
+        let delete = ShellCommand::new("dulse volume delete").arg(id.to_string());
         steps.push(format!(
             "volume {id} is unavailable: start its server or restore it, or if it is lost for good run \
-             `dulse volume delete {id}`; then rebuild again"
+             `{delete}`; then rebuild again"
         ));
     }
     if faults > 0 {

@@ -8,7 +8,10 @@ use dulse_s3::{
     DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
     replace_master_key,
 };
-use dulse_shared::process::{Exit, request_failed};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, request_failed},
+};
 use serde_json::json;
 
 use super::output::print_line;

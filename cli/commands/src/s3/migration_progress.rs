@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, stderr};
 
 use dulse_catalog_postgres::Progress;
+use dulse_shared::eprintln;
 use parking_lot::Mutex;
 
 use crate::calls::RequestBar;

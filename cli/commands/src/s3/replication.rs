@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use dulse_cli_roles::flags::{KeyFileArgs, OutputArgs, S3AdminArgs};
 use dulse_s3::{ReplicationReport, TargetAdmin};
 use dulse_shared::{
+    eprintln,
     plural::counted,
     process::{Exit, request_failed},
 };
@@ -47,7 +48,7 @@ pub(super) async fn run(ReplicationCommand::Check(args): ReplicationCommand) -> 
         if output.json {
             print_line(&json!({"key": key, "difference": cause}).to_string())
         } else {
-            print_line(&format!("{}: {cause}", key.escape_debug()))
+            print_line(&format!("{key}: {cause}"))
         }
     };
     let report = admin.check_replication(&bucket, repair, show).await.map_err(request_failed)?;

@@ -7,7 +7,7 @@ use dulse_cli_roles::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, 
 use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
 use dulse_shared::process::{Exit, request_failed};
 
-use super::output::print_line;
+use super::output::{print_line, print_table};
 use crate::calls::add_table;
 
 /// Manage the destinations of bucket events and replication.
@@ -205,14 +205,15 @@ async fn add(args: AddArgs) -> Result<(), Exit> {
         targets.iter().find(|it| it.status.name == name)
     {
         print_line(&format!("target {name} is {}", status.state));
-        print_line(&match s3 {
+        let usage = match s3 {
             Some(s3) => format!(
                 "to start replication, call PutBucketReplication on bucket {} with\n  \
                  Role:         {arn}\n  Destination:  arn:aws:s3:::{}",
                 s3.source_bucket, s3.bucket
             ),
             None => format!("AWS's format:    {arn}\nMinIO's format:  {minio_arn}"),
-        });
+        };
+        usage.lines().for_each(print_line);
     }
     Ok(())
 }
@@ -242,7 +243,7 @@ async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {
     let head =
         ["TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED", "USERS", "URL", "LAST SCAN"];
     add_table(&mut text, head, targets.iter().map(row).collect());
-    print_line(if text.is_empty() { "no targets" } else { text.trim() });
+    print_table(&text, "no targets");
     for TargetInfo { status, last_error, .. } in &targets {
         if let Some(error) = last_error {
             print_line(&format!("last error of {}: {error}", status.name));

@@ -9,7 +9,10 @@ use dulse_shared::{
 };
 use serde_json::json;
 
-use super::{keys::connect, output::print_line};
+use super::{
+    keys::connect,
+    output::{print_line, print_table},
+};
 use crate::calls::add_table;
 
 #[derive(Debug, Subcommand)]
@@ -63,7 +66,7 @@ pub(super) async fn run(command: UsageCommand) -> Result<(), Exit> {
             if output.json {
                 usages.iter().for_each(print_json)
             } else {
-                print_table(&usages)
+                print_usages(&usages)
             }
             Ok(())
         }
@@ -72,7 +75,7 @@ pub(super) async fn run(command: UsageCommand) -> Result<(), Exit> {
             (quota.max_bytes, quota.max_versions) = (size.map(|size| size.0), versions);
             let admin = connect(&admin)?;
             admin.set_quota(&bucket, (!none).then_some(quota)).await.map_err(request_failed)?;
-            print_table(&admin.usage(Some(&bucket)).await.map_err(request_failed)?);
+            print_usages(&admin.usage(Some(&bucket)).await.map_err(request_failed)?);
             Ok(())
         }
     }
@@ -86,7 +89,7 @@ fn print_json(BucketUsage { bucket, bytes, objects, versions, quota, .. }: &Buck
     print_line(&usage.to_string());
 }
 
-fn print_table(usages: &[BucketUsage]) {
+fn print_usages(usages: &[BucketUsage]) {
     let size = |bytes: Option<u64>| bytes.map(|bytes| ByteSize(bytes).to_string());
     let count = |count: Option<u64>| count.map(|count| count.to_string());
     let row = |usage: &BucketUsage| {
@@ -103,5 +106,5 @@ fn print_table(usages: &[BucketUsage]) {
     let mut text = String::new();
     let head = ["BUCKET", "SIZE", "OBJECTS", "VERSIONS", "SIZE QUOTA", "VERSION QUOTA"];
     add_table(&mut text, head, usages.iter().map(row).collect());
-    print_line(if text.is_empty() { "no buckets" } else { text.trim() });
+    print_table(&text, "no buckets");
 }

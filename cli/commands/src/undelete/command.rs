@@ -12,6 +12,7 @@ use dulse_cli_roles::{
     flags::{AdminArgs, OutputArgs, parse_fid},
 };
 use dulse_shared::{
+    eprintln,
     id::{Fid, Ts},
     process::Exit,
 };

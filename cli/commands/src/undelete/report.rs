@@ -2,7 +2,7 @@
 
 use std::{fmt, io::Write};
 
-use dulse_shared::id::Fid;
+use dulse_shared::{id::Fid, terminal::escaped};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ impl Report {
         let mut line = format!("{word} {fid}");
         let mut json = json!({"fid": fid, "outcome": word});
         if let Outcome::Failed(cause) = outcome {
-            line = format!("{line}: {}", cause.replace(char::is_control, " "));
+            line = format!("{line}: {cause}");
             json["message"] = json!(cause);
         }
         self.print(&line, &json);
@@ -64,6 +64,6 @@ impl Report {
     fn print(&self, text: &str, json: &Value) {
         let line: &dyn fmt::Display = if self.is_json { json } else { &text };
         // A closed pipe must not stop an undelete halfway.
-        let _ = writeln!(std::io::stdout(), "{line}");
+        let _ = writeln!(std::io::stdout(), "{}", escaped(line));
     }
 }

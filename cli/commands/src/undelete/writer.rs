@@ -8,6 +8,7 @@ use std::{
 
 use dulse_client::ClientError;
 use dulse_shared::{
+    eprintln,
     id::{Ts, VolumeId},
     protocol::undelete::{DiskSpace, Undelete},
     wire::Code,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use dulse_shared::eprintln;
+
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs `work`, and prints `describe()` at intervals until it ends.

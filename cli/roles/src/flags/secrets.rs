@@ -19,6 +19,7 @@ use dulse_shared::{
         token::TokenKeys,
     },
     process::{Exit, one_line},
+    shell::ShellCommand,
     text_file,
 };
 
@@ -172,8 +173,9 @@ pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let intended = if metadata.uid() == 0 { GROUP_READ } else { 0 };
     if metadata.mode() & OTHERS & !intended != 0 {
         let name = path.display();
+        let chmod = ShellCommand::new("chmod 600").arg(path);
         tracing::warn!(
-            "the secret file {name} is accessible to other users: run chmod 600 {name}, and make \
+            "the secret file {name} is accessible to other users: run `{chmod}`, and make \
              the user that runs dulse its owner"
         );
     }

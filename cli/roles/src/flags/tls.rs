@@ -7,6 +7,7 @@ use clap::Args;
 use dulse_shared::{
     net::public_tls::{Authorities, CertificateError, PublicTls},
     process::{Exit, one_line},
+    shell::ShellCommand,
 };
 
 /// The flag that names the CAs that a client trusts.
@@ -23,9 +24,16 @@ impl CaArgs {
     }
 
     /// The start of a `curl` command line that trusts the configured CAs.
-    pub fn curl(&self) -> String {
-        let file = self.tls_ca_file.as_ref().map(|file| format!(" --cacert {}", file.display()));
-        format!("curl{}", file.unwrap_or_default())
+    pub fn curl(&self) -> ShellCommand {
+        let curl = ShellCommand::new("curl");
+        match &self.tls_ca_file {
+            // curl takes no `--cacert=FILE`, so the path must not begin with a dash.
+            Some(file) if file.as_os_str().as_encoded_bytes().starts_with(b"-") => {
+                curl.option("--cacert", PathBuf::from(".").join(file))
+            }
+            Some(file) => curl.option("--cacert", file),
+            None => curl,
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use dulse_shared::{
         trust::TrustedClients,
     },
     process::{Exit, failed, one_line},
+    shell::ShellCommand,
 };
 
 use super::{
@@ -56,7 +57,7 @@ async fn start(config: MasterConfig, listening: &Listening, tasks: &Tasks) -> Re
     ready.status_page(&url);
     ready.state(&dir);
     ready.replicas(master.default_replication());
-    ready.suggest(&format!("curl {url}/cluster/status"));
+    ready.suggest(&ShellCommand::new("curl").arg(format!("{url}/cluster/status")));
     ready.print();
     Ok(master)
 }

@@ -8,7 +8,8 @@ use std::{
 };
 
 use dulse_shared::{
-    id::ReplicaPlacement, net::wildcard::reachable_ip, size::ByteSize, wire::DirReport,
+    id::ReplicaPlacement, net::wildcard::reachable_ip, shell::ShellCommand, size::ByteSize,
+    terminal::escaped, wire::DirReport,
 };
 
 use super::s3_listener::GatewayPorts;
@@ -69,13 +70,13 @@ impl ReadyText {
     }
 
     /// Adds a line that suggests a command to try.
-    pub(crate) fn suggest(&mut self, command: &str) {
-        self.line("try", command);
+    pub(crate) fn suggest(&mut self, command: &ShellCommand) {
+        self.line("try", command.as_str());
     }
 
     pub(super) fn line(&mut self, name: &str, text: &str) {
         // Writing into a String cannot fail.
-        let _ = writeln!(self.text, "{name:<14} {text}");
+        let _ = writeln!(self.text, "{name:<14} {}", escaped(text));
     }
 
     /// Prints the text to standard output, followed by the line `ready`.

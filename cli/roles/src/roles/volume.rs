@@ -6,6 +6,7 @@ use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
     process::{Exit, failed},
+    shell::ShellCommand,
     wire::DiskType,
 };
 use dulse_volume::{
@@ -81,7 +82,7 @@ async fn start(
     let mut ready = ReadyText::default();
     ready.listener("volume server", &url, volume.cluster_address());
     ready.data_dirs(&volume.room());
-    ready.suggest(&format!("curl {url}/status"));
+    ready.suggest(&ShellCommand::new("curl").arg(format!("{url}/status")));
     ready.print();
     Ok(volume)
 }

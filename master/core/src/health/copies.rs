@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use dulse_master_raft::{
     cluster_state::marks::Marks,
-    finding::{Finding, Verdict, move_aside, named, shell_word},
+    finding::{Finding, Verdict, all_of, move_aside, named},
 };
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
     protocol::replicas::{Differences, SetAsideReplica},
+    shell::ShellCommand,
+    terminal::prose,
     wire::{CodingStatus, FindingCode, MasterReport, ShardState, bounded_sentence},
 };
 
@@ -68,11 +70,11 @@ fn valuable_copy_finding(
         "volume server {url} is refused, because its directory has the identity of {original}"
     );
     let commands: Vec<_> =
-        copy.dirs.iter().map(|dir| move_aside(&format!("{dir}/dulse.json"))).collect();
+        copy.dirs.iter().map(|dir| move_aside(format!("{dir}/dulse.json"))).collect();
     let separation = format!(
-        "stop {url}, run `{}` there, and start it as a new server. The status then gives the command that \
+        "stop {url}, run {} there, and start it as a new server. The status then gives the command that \
          serves its volumes",
-        commands.join("` and `")
+        all_of(&commands)
     );
     let needed = needed_from(state, topology, marks, copy);
     if !needed.is_empty() {
@@ -109,7 +111,7 @@ pub(super) fn finding(
     let original = topology.name_of(copy.server);
     let fact =
         format!("volume server {url} is refused, because it runs on a copy of the directory");
-    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let accept = copy.accept_command();
     if topology.server(copy.server).is_some_and(|server| server.is_alive) {
         if let Some(finding) = valuable_copy_finding(cluster_view, marks, coding, copy) {
             return finding;
@@ -121,15 +123,15 @@ pub(super) fn finding(
             let sentence = format!(
                 "{fact} of {original}, so it serves nothing: stop {url}, and move the files of {} aside, \
                  except for a directory named master. {reversed}",
-                copy.dirs.join(" and ")
+                prose(copy.dirs.join(" and "))
             );
             return Finding::new(FindingCode::ServerCopy, sentence);
         }
-        let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
+        let commands: Vec<_> = copy.dirs.iter().map(move_aside).collect();
         let sentence = format!(
             "{fact} of {original}, so it serves nothing: stop {url}. To add it as a new server, first run \
-             `{}` there. {reversed}",
-            commands.join("` and `")
+             {} there. {reversed}",
+            all_of(&commands)
         );
         let finding = Finding::new(FindingCode::ServerCopy, sentence);
         return finding.with_commands(commands).on_host(host_of(url));
@@ -219,8 +221,8 @@ fn identical_copies(
     let spare = copies.values().filter(|copy| {
         state.volume(copy.volume).is_some_and(|config| has_all_replicas(topology, config))
     });
-    let (ids, commands): (Vec<VolumeId>, Vec<String>) =
-        spare.map(|copy| (copy.volume, repair_command(server, copy, "discard"))).unzip();
+    let (ids, commands): (Vec<VolumeId>, Vec<ShellCommand>) =
+        spare.map(|copy| (copy.volume, repair_command(server, copy, "--discard"))).unzip();
     let step = match commands.first() {
         Some(command) if ids.len() < copies.len() => format!(
             "to free space, discard those of {}, as with `{command}`. Keep the others until their \
@@ -244,22 +246,26 @@ fn differing_copy(
     copy: &SetAsideReplica,
     differences: &Differences,
 ) -> Finding {
-    let [keep, discard] = ["from", "discard"].map(|flag| repair_command(server, copy, flag));
+    let [keep, discard] = ["--from", "--discard"].map(|flag| repair_command(server, copy, flag));
     let sentence = format!(
         "{} has set aside a second copy of volume {} in {}, which differs in {} ({}; see {} there): \
          save those that you need with `dulse export`, then run `{discard}`. To continue with the copy \
          instead, run `{keep}`",
         server.url,
         copy.volume,
-        copy.path,
+        prose(&copy.path),
         counted(differences.count, "file"),
-        bounded_sentence(&differences.first.join("; ")),
+        prose(bounded_sentence(&differences.first.join("; "))),
         Differences::LIST_FILE
     );
     Finding::new(FindingCode::ReplicaSetAside, sentence).with_commands([discard])
 }
 
-fn repair_command(server: &VolumeServer, copy: &SetAsideReplica, flag: &str) -> String {
+fn repair_command(
+    server: &VolumeServer,
+    copy: &SetAsideReplica,
+    flag: &'static str,
+) -> ShellCommand {
     let name = format!("{}/{}", server.url, copy.name);
-    format!("dulse volume repair {} --{flag} {}", copy.volume, shell_word(&name))
+    ShellCommand::new("dulse volume repair").arg(copy.volume.to_string()).option(flag, name)
 }

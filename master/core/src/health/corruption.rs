@@ -3,9 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use dulse_master_raft::finding::{Finding, named, shell_word};
+use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
+    shell::ShellCommand,
+    terminal::prose,
     wire::{Condition, FindingCode, VolumeConfig, VolumeReport},
 };
 
@@ -104,7 +106,7 @@ fn stopped_donors(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Vec<S
 }
 
 fn donor_finding(Affected { volumes, disks: servers }: Affected) -> Option<Finding> {
-    let forget = format!("dulse cluster forget {}", shell_word(servers.first()?));
+    let forget = ShellCommand::new("dulse cluster forget").arg(servers.first()?);
     let sentence = format!(
         "files of {} are corrupt, and an old replica on {} may have intact copies: keep the files, and \
          start that server. If it is permanently lost, run `{forget}`",
@@ -159,7 +161,7 @@ fn repair_finding(affected: Affected) -> Option<Finding> {
 /// Names a replica's server, and its data directory if the server reports that.
 fn disk_name(server: &VolumeServer, id: VolumeId) -> String {
     match server.corrupt.get(&id) {
-        Some(replica) => format!("{} ({})", server.url, replica.dir),
+        Some(replica) => format!("{} ({})", server.url, prose(&replica.dir)),
         None => server.url.clone(),
     }
 }

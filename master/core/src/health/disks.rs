@@ -5,10 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use dulse_master_raft::finding::{Finding, Verdict, shell_word};
+use dulse_master_raft::finding::{Finding, Verdict};
 use dulse_shared::{
+    id::Collection,
     id::{ServerId, VolumeId},
     protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause},
+    shell::ShellCommand,
+    terminal::prose,
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
 };
 
@@ -68,7 +71,7 @@ pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<St
     servers.find_map(|server| {
         let reported = server.volumes.get(&config.id).and_then(|report| report.trouble.as_deref());
         let reason = reported.or_else(|| server.unserved_reason(config.id))?;
-        Some(format!("{} reports: {reason}", server.url))
+        Some(format!("{} reports: {}", server.url, with_escaped(reason, &config.collection)))
     })
 }
 
@@ -86,7 +89,7 @@ fn of_warning(server: &VolumeServer, warning: &Warning) -> Finding {
             Finding::new(code, sentence).at_most(Verdict::AtRisk)
         }
         Some(code @ FindingCode::DiskWorn) => {
-            let drain = format!("dulse cluster drain {}", shell_word(&server.url));
+            let drain = ShellCommand::new("dulse cluster drain").arg(&server.url);
             Finding::new(code, format!("{sentence}, after `{drain}`")).with_commands([drain])
         }
         _ => Finding { in_progress: false, ..Finding::reported(&warning.code, sentence) },
@@ -94,7 +97,7 @@ fn of_warning(server: &VolumeServer, warning: &Warning) -> Finding {
 }
 
 fn of_long_stall(server: &VolumeServer) -> Finding {
-    let drain = format!("dulse cluster drain {}", shell_word(&server.url));
+    let drain = ShellCommand::new("dulse cluster drain").arg(&server.url);
     let sentence = format!(
         "a disk of {} was stalled for most of the last two minutes, so requests that need it are slow: \
          reduce the load on it, or replace it after `{drain}`",
@@ -104,13 +107,19 @@ fn of_long_stall(server: &VolumeServer) -> Finding {
     Finding { in_progress: false, ..finding }
 }
 
+/// Escapes the collection in a server's message about a volume, whose files are named after it.
+fn with_escaped(message: &str, collection: &Collection) -> String {
+    let stem = format!("{collection}_");
+    message.replace(&stem, &prose(&stem).to_string())
+}
+
 fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
     troubled.take(MAX_NAMED).map(|(dir, trouble)| {
         let sentence = format!(
             "data directory {} on {} failed ({trouble}), so its volumes take no writes: put it back \
              or replace its disk, then restart the server",
-            dir.dir, server.url
+            prose(&dir.dir), server.url, trouble = prose(trouble)
         );
         Finding::new(FindingCode::DirectoryFailed, sentence)
     })
@@ -121,8 +130,7 @@ fn of_slow_disks(server: &VolumeServer) -> impl Iterator<Item = Finding> {
         let sentence = format!(
             "disk {dir} on {} takes over {} s for a sync, so uploads use it only if no other disk can \
              take them: reduce the load on it, or replace it",
-            server.url,
-            SLOW_SYNC.as_secs()
+            server.url, SLOW_SYNC.as_secs(), dir = prose(dir)
         );
         Finding::new(FindingCode::SlowSyncs, sentence).at_most(Verdict::Healthy)
     })
@@ -135,6 +143,7 @@ fn of_troubled_volumes(
     let troubled = server.volumes.values().filter_map(move |report| {
         // Skip a hung disk, which has one finding for all its volumes.
         let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
+        let trouble = with_escaped(trouble, &report.collection);
         let is_damaged = report.condition == Condition::Damaged;
         let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };
         let sentence = format!("volume {} on {}: {trouble}", report.id, server.url);
@@ -158,7 +167,8 @@ fn of_unserved_volumes(
             ),
             FileImportance::LastReplica(_) => (Verdict::Unavailable, ""),
         };
-        let UnservedVolume { id, reason, .. } = volume;
+        let UnservedVolume { id, collection, reason } = volume;
+        let reason = with_escaped(reason, collection);
         let hint = if UnservedCause::of(volume) == UnservedCause::OtherCluster { "" } else { hint };
         let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
         finding_about(server, *id, need(*id), FindingCode::VolumeNotServed, sentence)
@@ -180,7 +190,10 @@ fn finding_about(
         }
         _ => return Finding::new(code, sentence),
     };
-    let repair = format!("dulse volume repair {id} --from {} --may-lose", shell_word(&server.url));
+    let repair = ShellCommand::new("dulse volume repair")
+        .arg(id.to_string())
+        .option("--from", &server.url)
+        .flag("--may-lose");
     let sentence = format!(
         "{sentence}{instead}; to serve this replica's intact files under their fids, run `{repair}`"
     );
@@ -191,7 +204,6 @@ fn finding_about(
 mod tests {
     use dulse_shared::{
         clock::BootTime,
-        id::Collection,
         wire::{DirReport, Heartbeat, VolumeReport, Warning},
     };
 

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use dulse_master_raft::{
     cluster_state::ClusterState,
-    finding::{Finding, named, shell_word},
+    finding::{Finding, named},
 };
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
+    shell::ShellCommand,
     wire::{FindingCode, VolumeConfig, VolumeState},
 };
 
@@ -120,7 +121,7 @@ pub(super) fn examine(
         all_blocked.extend(&ids);
         let url = &server.url;
         if let Some(obstacle) = obstacles.first() {
-            let cancel = format!("dulse cluster drain --cancel {}", shell_word(url));
+            let cancel = ShellCommand::new("dulse cluster drain --cancel").arg(url);
             let sentence = format!(
                 "the drain of {url} is blocked for {}, because {obstacle}, or cancel it with `{cancel}`",
                 named(ids)

@@ -3,8 +3,11 @@
 //! Their problems are only notices until writes fail: a rolling upgrade waits for a healthy
 //! cluster, and must not wait for a late webhook.
 
-use dulse_master_raft::finding::{Finding, shell_word};
-use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
+use dulse_master_raft::finding::Finding;
+use dulse_shared::{
+    shell::ShellCommand,
+    wire::{EventTargetStatus, FindingCode, S3Status},
+};
 use serde::Deserialize;
 
 use super::{Report, s3_status};
@@ -51,13 +54,16 @@ fn findings(target: &EventTargetStatus) -> Vec<Finding> {
 
 fn finding(code: FindingCode, sentence: String, target: &str) -> Finding {
     let commands = code.commands().filter(|command| !command.contains("BUCKET"));
-    let commands = commands.map(|command| command.replace("NAME", &shell_word(target)));
+    let commands = commands.map(|command| match command.strip_suffix(" NAME") {
+        Some(words) => ShellCommand::new(words).arg(target),
+        None => ShellCommand::new(command),
+    });
     Finding::new(code, sentence).with_commands(commands)
 }
 
 fn replication_findings(target: &EventTargetStatus) -> Vec<Finding> {
     let EventTargetStatus { name, state, lag_secs, dropped, unreadable, .. } = target;
-    let resume = format!("run `dulse s3 target resume {name}`");
+    let resume = format!("run `{}`", ShellCommand::new("dulse s3 target resume").arg(name));
     let mut findings = Vec::new();
     let mut add = |code, text: String| {
         let sentence = format!("replication to the S3 target {name} {text}");
@@ -99,7 +105,7 @@ fn replication_findings(target: &EventTargetStatus) -> Vec<Finding> {
 
 fn event_findings(target: &EventTargetStatus) -> Vec<Finding> {
     let EventTargetStatus { name, state, backlog, max_backlog, lag_secs, dropped, .. } = target;
-    let resume = format!("run `dulse s3 target resume {name}`");
+    let resume = format!("run `{}`", ShellCommand::new("dulse s3 target resume").arg(name));
     let inspect = "see its last error in `dulse s3 target list`";
     let mut findings = Vec::new();
     let mut add = |code, text: String| {

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use dulse_master_raft::{
     cluster_state::{Move, desired::DesiredState},
-    finding::{Finding, named, shell_word},
+    finding::{Finding, named},
 };
 use dulse_shared::{
     id::VolumeId,
+    shell::ShellCommand,
     wire::{CodingStage, FindingCode, VolumeConfig},
 };
 
@@ -88,10 +89,10 @@ fn report_crowded(
 
     let command = |(id, Move { from, to }): &(VolumeId, Move)| {
         let [from, to] = [from, to].map(|server| topology.name_of(*server));
-        format!("dulse volume move {id} --from {} --to {}", shell_word(&from), shell_word(&to))
+        move_command(*id, &from, &to)
     };
     for (hindrance, moves) in hindered {
-        let first = moves.first().map(command).unwrap_or_default();
+        let Some(first) = moves.first().map(command) else { continue };
         let remedy = match hindrance {
             Hindrance::Inherited => format!(
                 "an upgrade moves nothing, so run `{first}` and likewise for any others, or `dulse \
@@ -105,6 +106,13 @@ fn report_crowded(
         let found = wording.finding(moves.iter().map(|(id, _)| *id).collect(), &remedy);
         report.extend(found.map(|found| found.with_commands(moves.iter().map(command))));
     }
+}
+
+pub(super) fn move_command(id: VolumeId, from: &str, to: &str) -> ShellCommand {
+    ShellCommand::new("dulse volume move")
+        .arg(id.to_string())
+        .option("--from", from)
+        .option("--to", to)
 }
 
 impl Wording {
@@ -133,8 +141,10 @@ fn examine_shards(report: &mut Report, cluster_view: ClusterView<'_>, survey: &C
     };
     let ids: Vec<VolumeId> = state.configs().filter(depends_on_a_machine).map(|it| it.id).collect();
     if !ids.is_empty() {
-        let commands: Vec<String> =
-            ids.iter().map(|id| format!("dulse volume decode {id}")).collect();
+        let commands: Vec<_> = ids
+            .iter()
+            .map(|id| ShellCommand::new("dulse volume decode").arg(id.to_string()))
+            .collect();
         let sentence = format!(
             "too many shards of erasure-coded {} share a machine to survive its loss: turn them back \
              into replicas with `dulse volume decode ID`",

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
 use dulse_shared::{
     protocol::status::{DestinationKind, DestinationReport, DestinationStatus},
+    shell::ShellCommand,
+    terminal::prose,
     wire::{
         Code, Commit, FindingCode, Problem, bounded_sentence,
         mirror::{MirrorEvent, MirrorReport, MirrorStatus},
@@ -165,14 +167,18 @@ pub(super) fn notices(destination: &DestinationStatus) -> impl Iterator<Item = F
     let noun = destination.kind.noun();
     let round = if destination.kind == DestinationKind::Backup { "run" } else { "round" };
     let late = (age_secs > max_age_secs).then(|| {
+        let retire = ShellCommand::new("dulse backup retire").arg(name);
         let sentence = format!(
-            "the {noun} {name} has no complete {round} from the last {age_secs} seconds: see its log, \
-             or run `dulse backup retire {name}` if it was retired"
+            "the {noun} {name} has no complete {round} from the last {age_secs} seconds: see its \
+             log, or run `{retire}` if it was retired"
         );
         Finding::new(FindingCode::MirrorLate, sentence)
     });
-    let failing = error.as_ref().map(|error| {
-        let sentence = format!("the last {round} of the {noun} {name} failed: {error}; it falls behind until you remove that cause");
+    let failing = error.as_ref().map(prose).map(|error| {
+        let sentence = format!(
+            "the last {round} of the {noun} {name} failed: {error}; it falls behind \
+             until you remove that cause"
+        );
         Finding::new(FindingCode::MirrorFailing, sentence)
     });
     late.into_iter().chain(failing)

@@ -5,12 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_master_raft::{
-    cluster_state::marks::Marks,
-    finding::{Finding, shell_word},
-};
+use dulse_master_raft::{cluster_state::marks::Marks, finding::Finding};
 use dulse_shared::{
     net::address::is_loopback,
+    shell::ShellCommand,
     wire::{FindingCode, MasterReport},
 };
 
@@ -128,8 +126,8 @@ fn master_left(address: &str) -> Finding {
 }
 
 /// The command that removes a master.
-pub fn remove_master(address: &str) -> String {
-    format!("dulse cluster masters remove {}", shell_word(address))
+pub fn remove_master(address: &str) -> ShellCommand {
+    ShellCommand::new("dulse cluster masters remove").arg(address)
 }
 
 /// The finding for a server that is down, on a machine where others may still be running.
@@ -138,8 +136,9 @@ fn server_gone(server: &VolumeServer, masters: &[MasterReport]) -> Finding {
     let command = forget(url);
     let advice = match peers_beyond(host_of(url), masters) {
         Some(peers) => format!(
-            "has a loopback address, but the cluster now spans machines: restart it with `--peers \
-             {peers}` and the masters' --cluster-secret-file"
+            "has a loopback address, but the cluster now spans machines: restart it with `{}` \
+             and the masters' --cluster-secret-file",
+            ShellCommand::only_option("--peers", peers)
         ),
         None => format!(
             "is {}, so its replicas are out of service: start it again",
@@ -212,6 +211,6 @@ const fn state_of(is_stopped: bool) -> &'static str {
     if is_stopped { "stopped" } else { "unreachable" }
 }
 
-fn forget(name: &str) -> String {
-    format!("dulse cluster forget {}", shell_word(name))
+fn forget(name: &str) -> ShellCommand {
+    ShellCommand::new("dulse cluster forget").arg(name)
 }

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use dulse_master_raft::{
     cluster_state::desired::DesiredState,
-    finding::{Finding, named},
+    finding::{Finding, all_of, named},
 };
 use dulse_shared::{
     id::{Collection, VolumeId},
+    shell::ShellCommand,
     wire::FindingCode,
 };
 
@@ -102,14 +103,15 @@ fn examine_replication(
         below.map(|config| (config.id, &config.collection)).unzip();
     if !ids.is_empty() {
         let command = |collection: &Collection| {
-            format!("dulse collection replication '{collection}' {placement}")
+            ShellCommand::new("dulse collection replication")
+                .arg(collection.as_str())
+                .arg(placement.to_string())
         };
-        let commands: Vec<String> =
-            collections.into_iter().take(MAX_COMMANDS).map(command).collect();
+        let commands: Vec<_> = collections.into_iter().take(MAX_COMMANDS).map(command).collect();
         let sentence = format!(
-            "the replication of {} is below the default {placement}; unless that is intended, run `{}`",
+            "the replication of {} is below the default {placement}; unless that is intended, run {}",
             named(ids),
-            commands.join("` and `"),
+            all_of(&commands),
         );
         report.add(
             Finding::new(FindingCode::ReplicationBelowDefault, sentence).with_commands(commands),

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use dulse_master_raft::finding::shell_word;
-use dulse_shared::{id::ReplicaPlacement, wire::VolumeConfig};
+use dulse_shared::{id::ReplicaPlacement, shell::ShellCommand, wire::VolumeConfig};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -18,7 +17,7 @@ pub(super) struct RackLoss {
     is_survived: bool,
     /// The command that protects the first exposed volumes. `None` if their replication already asks
     /// for that, or a disk type lacks the servers.
-    command: Option<String>,
+    command: Option<ShellCommand>,
 }
 
 impl RackLoss {
@@ -58,12 +57,13 @@ impl RackLoss {
 fn command_for(
     ClusterView { state, topology }: ClusterView<'_>,
     config: &VolumeConfig,
-) -> Option<String> {
+) -> Option<ShellCommand> {
     let placement = config.placement;
     let spans_racks = placement.other_racks() + placement.other_data_centers() > 0;
     if spans_racks || placement.same_rack() == 0 {
         // The shards of a volume keep their servers.
-        return config.coding.is_some().then(|| format!("dulse volume decode {}", config.id));
+        let decode = ShellCommand::new("dulse volume decode").arg(config.id.to_string());
+        return config.coding.is_some().then_some(decode);
     }
     let staying = || topology.alive().filter(|server| takes_volumes(state, server));
     let racks: BTreeSet<_> = staying().map(|server| (&server.data_center, &server.rack)).collect();
@@ -80,9 +80,11 @@ fn command_for(
         check_servers(state, topology, disk, wanted).ok()?;
     }
     Some(if has_own_setting(config) {
-        let name = shell_word(config.collection.as_str());
-        format!("dulse collection replication {name} {wanted} --yes")
+        ShellCommand::new("dulse collection replication")
+            .arg(config.collection.as_str())
+            .arg(wanted.to_string())
+            .flag("--yes")
     } else {
-        format!("dulse cluster set-replication {wanted}")
+        ShellCommand::new("dulse cluster set-replication").arg(wanted.to_string())
     })
 }

@@ -8,14 +8,15 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use dulse_master_raft::{
     cluster_state::Move,
-    finding::{Finding, Verdict, named, shell_word},
+    finding::{Finding, Verdict, named},
 };
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
+    shell::ShellCommand,
     wire::{DirReport, DiskType, FindingCode, VolumeConfig},
 };
 
-use super::Report;
+use super::{Report, machines::move_command};
 use crate::{
     coding::ClusterView,
     convergence::ServedLayout,
@@ -90,7 +91,8 @@ fn examine_unused_servers(
         let cause = match server.dirs.first().filter(|_| is_rare) {
             Some(DirReport { disk: DiskType(disk), .. }) => format!(
                 "too few servers have a disk of type {disk} for replication {placements}: add one with \
-                 `--dir DIR:{disk}`, or give these disks the type of the others"
+                 `{}`, or give these disks the type of the others",
+                ShellCommand::only_option("--dir", format!("DIR:{disk}"))
             ),
             None => format!(
                 "too few servers of the same disk type share the rack or data center for replication \
@@ -119,12 +121,9 @@ fn too_far_apart(cluster_view: ClusterView<'_>, configs: &[&VolumeConfig]) -> Op
     let command = |config: &&VolumeConfig| {
         let Move { from, to } = correcting_move(cluster_view, config)?;
         let [from, to] = [from, to].map(|server| cluster_view.topology.name_of(server));
-        let id = config.id;
-        let from = shell_word(&from);
-        let to = shell_word(&to);
-        Some(format!("dulse volume move {id} --from {from} --to {to}"))
+        Some(move_command(config.id, &from, &to))
     };
-    let commands: Vec<String> = configs.iter().take(MAX_MOVES).filter_map(command).collect();
+    let commands: Vec<_> = configs.iter().take(MAX_MOVES).filter_map(command).collect();
     let alternative = match commands.first() {
         Some(first) => format!("run `{first}` and likewise for any others"),
         None => "add a server where the replication needs one".to_owned(),

@@ -398,7 +398,7 @@ fn separation_leaves_a_small_machine_to_uploads_and_the_status_names_it_once_it_
         volumes: vec![Deletion { id: volume(1), epoch: site.config().epoch }],
     });
     let finding = site.assert_finding("FULL", true, "the machine 10.0.0.4 is full");
-    assert!(finding.commands.contains(&"dulse cluster drain 10.0.0.4".to_owned()), "{finding:?}");
+    assert!(finding.commands.iter().any(|it| *it == "dulse cluster drain 10.0.0.4"), "{finding:?}");
 }
 
 #[test]

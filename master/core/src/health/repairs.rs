@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_master_raft::finding::{Finding, named, shell_word};
+use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     net::pages::in_words,
     protocol::pending_copies::CopyFigures,
+    shell::ShellCommand,
     wire::{DiskType, FindingCode, VolumeConfig, VolumeState},
 };
 
@@ -131,7 +132,7 @@ impl<'a> Repairs<'a> {
     }
 
     /// Says which maintenance the repairs wait for, and gives the commands that end it.
-    fn maintenance(&self, configs: &[&VolumeConfig]) -> (String, Vec<String>) {
+    fn maintenance(&self, configs: &[&VolumeConfig]) -> (String, Vec<ShellCommand>) {
         let ClusterView { state, topology } = self.cluster_view;
         let awaited =
             configs.iter().filter_map(|it| awaited_member(it, state, topology, self.now_secs));
@@ -145,15 +146,16 @@ impl<'a> Repairs<'a> {
             if is_whole_machine { host_of(&url).to_owned() } else { url }
         };
         let names: BTreeSet<String> = awaited.keys().map(name).collect();
-        let command =
-            |name: &String| format!("dulse cluster maintenance {} --for 0s", shell_word(name));
-        let commands: Vec<String> = names.iter().map(command).collect();
+        let command = |name: &String| {
+            ShellCommand::new("dulse cluster maintenance").arg(name).flag("--for 0s")
+        };
+        let commands: Vec<_> = names.iter().map(command).collect();
         let secs = awaited.values().max().map_or(0, |until| until.saturating_sub(self.now_secs));
         let remedy = format!(
             "the repair waits for the maintenance of {}, which ends in {}. To repair now, run `{}`",
             listed(names.into_iter().collect()),
             in_words(secs),
-            commands.first().map_or("", String::as_str)
+            commands.first().map_or("", ShellCommand::as_str)
         );
         (remedy, commands)
     }

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_raft::{
     cluster_state::marks::Marks,
-    finding::{Finding, Verdict, named, shell_word},
+    finding::{Finding, Verdict, named},
 };
 use dulse_shared::{
     id::VolumeId,
     protocol::replicas::{HAS_GAP, UnservedCause},
+    shell::ShellCommand,
+    terminal::prose,
     wire::{FindingCode, VolumeConfig},
 };
 
@@ -174,7 +176,7 @@ fn describe(
     configs: &[&VolumeConfig],
 ) -> Finding {
     let volumes = named(configs.iter().map(|it| it.id).collect());
-    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let accept = ShellCommand::new("dulse cluster accept-copy").arg(url);
     let (code, fact) = match cause {
         Cause::AwaitsRepair => {
             let sentence = format!(
@@ -222,9 +224,11 @@ fn describe(
 /// The finding that asks the operator to choose between two histories of a volume, `other` and
 /// `current`. Its suggested command keeps the newer one.
 fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<'_>>) -> Finding {
-    let [keep, discard] = ["from", "discard"].map(|flag| repair_command(id, flag, other));
+    let [keep, discard] = ["--from", "--discard"].map(|flag| repair_command(id, flag, other));
     let (code, place) = match other.set_aside() {
-        Some(replica) => (FindingCode::ReplicaSetAside, format!("set aside in {}", replica.path)),
+        Some(replica) => {
+            (FindingCode::ReplicaSetAside, format!("set aside in {}", prose(&replica.path)))
+        }
         None => (FindingCode::ReplicaUnassigned, "not in service".to_owned()),
     };
     let (comparison, command) = match current {
@@ -261,7 +265,7 @@ fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<
 }
 
 fn without_volume(id: VolumeId, replica: &FoundReplica<'_>) -> Finding {
-    let discard = repair_command(id, "discard", replica);
+    let discard = repair_command(id, "--discard", replica);
     let sentence = format!(
         "volume {id} no longer exists, but a replica is set aside, {replica}, so it may have the last copy \
          of some files: save them with `dulse export`, then run `{discard}`"
@@ -269,6 +273,6 @@ fn without_volume(id: VolumeId, replica: &FoundReplica<'_>) -> Finding {
     Finding::new(FindingCode::ReplicaSetAside, sentence).with_commands([discard])
 }
 
-fn repair_command(id: VolumeId, flag: &str, replica: &FoundReplica<'_>) -> String {
-    format!("dulse volume repair {id} --{flag} {}", shell_word(&replica.name()))
+fn repair_command(id: VolumeId, flag: &'static str, replica: &FoundReplica<'_>) -> ShellCommand {
+    ShellCommand::new("dulse volume repair").arg(id.to_string()).option(flag, replica.name())
 }

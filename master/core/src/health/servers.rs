@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use dulse_master_raft::finding::{Finding, Verdict, shell_word};
+use dulse_master_raft::finding::{Finding, Verdict};
 use dulse_shared::{
     capacity::Work,
     id::VolumeId,
+    shell::ShellCommand,
     size::ByteSize,
     wire::{DirReport, FindingCode, bounded_sentence},
 };
@@ -86,7 +87,7 @@ fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -
         let addresses: BTreeSet<_> =
             servers.map(|it| full_address(&it.url, &it.cluster_url)).collect();
         let list = Vec::from_iter(addresses).join(",");
-        format!("dulse cluster recover --from {}", shell_word(&list))
+        ShellCommand::new("dulse cluster recover").option("--from", list)
     });
     Finding::new(FindingCode::Contradiction, sentence).with_commands(recovery)
 }

@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use dulse_master_raft::finding::{Finding, shell_word};
+use dulse_master_raft::finding::Finding;
 use dulse_shared::{
     id::VolumeId,
+    shell::ShellCommand,
+    terminal::prose,
     wire::{DiskType, FindingCode, Member, VolumeReport},
 };
 
@@ -212,7 +214,7 @@ fn when_full(
     cluster_view: ClusterView<'_>,
     key: &LayoutKey,
     error: &GrowthError,
-    commands: &mut Vec<String>,
+    commands: &mut Vec<ShellCommand>,
 ) -> String {
     let ClusterView { state, topology } = cluster_view;
     if plan_space(cluster_view, &cluster.coding.survey(), key, 0).is_some() {
@@ -231,7 +233,7 @@ fn when_full(
         return error.cause();
     }
     if let Some(host) = limiting_machine(cluster_view, key) {
-        let drain = format!("dulse cluster drain {}", shell_word(host));
+        let drain = ShellCommand::new("dulse cluster drain").arg(host);
         commands.push(drain.clone());
         return format!(
             "the machine {host} is full, and each new volume needs a replica there; add a machine or a \
@@ -261,7 +263,7 @@ fn described(keys: &[&LayoutKey]) -> String {
         let mut text = match &key.collection {
             collection if collection.is_s3() => "S3".to_owned(),
             collection if collection.as_str().is_empty() => "the default collection".to_owned(),
-            collection => format!("the collection '{collection}'"),
+            collection => format!("the collection '{}'", prose(collection)),
         };
         if !key.ttl.is_none() {
             text += &format!(" with TTL {}", key.ttl);

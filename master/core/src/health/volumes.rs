@@ -12,6 +12,7 @@ use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     protocol::pending_copies::CopyFigures,
+    shell::ShellCommand,
     wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
 };
 
@@ -250,9 +251,9 @@ fn describe(
         }
     };
     let commands = code.commands().filter(|command| !command.contains("HOST"));
-    let commands = commands.flat_map(|command| {
-        let ids = if command.ends_with(" ID") { &ids[..] } else { &ids[..1] };
-        ids.iter().map(move |id| command.replace("ID", &id.to_string()))
+    let commands = commands.flat_map(|command| match command.strip_suffix(" ID") {
+        Some(words) => ids.iter().map(|id| ShellCommand::new(words).arg(id.to_string())).collect(),
+        None => vec![ShellCommand::new(command)],
     });
     let finding = Finding::new(code, format!("{subject} {predicate}")).with_commands(commands);
     let in_progress = matches!(

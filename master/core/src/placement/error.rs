@@ -1,6 +1,6 @@
 //! Why a volume cannot be placed.
 
-use dulse_shared::id::ReplicaPlacement;
+use dulse_shared::{id::ReplicaPlacement, shell::ShellCommand};
 
 use super::LocationFilter;
 
@@ -55,8 +55,9 @@ impl PlacementError {
                  from the master's: restart it with the same settings"
             ),
             Self::NoSuchDisk(disk) => format!(
-                "no volume server has a disk of type {disk:?}: start one with `dulse volume --dir \
-                 DIR:{disk}`, or omit the `disk` parameter"
+                "no volume server has a disk of type {disk:?}: start one with `{}`, or omit the \
+                 `disk` parameter",
+                ShellCommand::new("dulse volume").option("--dir", format!("DIR:{disk}"))
             ),
             Self::Full => "every volume server is full; add one or free disk space".to_owned(),
             Self::FullThere(location) => format!(

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use dulse_shared::terminal::prose;
 use serde::{Deserialize, Serialize};
 
 /// The data center, rack and address that a volume's primary must have. A field that is `None`
@@ -44,7 +45,7 @@ impl fmt::Display for LocationFilter {
         let named = named.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
         for (at, (name, value)) in named.enumerate() {
             let before = if at == 0 { "" } else { " and " };
-            write!(f, "{before}{name}={value}")?;
+            write!(f, "{before}{name}={}", prose(value))?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     id::ServerId,
+    terminal::prose,
     wire::{ForeignVolume, Incarnation, RefusedVolume, VolumeConfig},
 };
 
@@ -57,9 +58,11 @@ pub(crate) fn plan_admission(
         return Admission::Refused(RefusedVolume { id: foreign.id, reason });
     }
     let reason = format!(
-        "volume ID {} {fate}; the file with this ID in collection {:?} on {} was not modified: \
+        "volume ID {} {fate}; the file with this ID in collection \"{}\" on {} was not modified: \
          move it away if it is a duplicate, or extract its contents with `dulse export`",
-        foreign.id, foreign.collection, server.url
+        foreign.id,
+        prose(&foreign.collection),
+        server.url
     );
     Admission::Refused(RefusedVolume { id: foreign.id, reason })
 }

@@ -5,10 +5,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_master_raft::{cluster_state::ClusterState, finding::shell_word};
+use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
+    shell::ShellCommand,
     wire::{Coding, DiskType, VolumeConfig, VolumeState},
 };
 
@@ -132,14 +133,18 @@ impl<'a> DiskTypes<'a> {
 
     /// Says what must happen before a volume falls back, and gives the command that does it. `None`
     /// for [`Fallback::Now`].
-    pub fn remedy(&self, config: &VolumeConfig, fallback: Fallback) -> Option<(String, String)> {
+    pub fn remedy(
+        &self,
+        config: &VolumeConfig,
+        fallback: Fallback,
+    ) -> Option<(String, ShellCommand)> {
         let [own, default] = [&config.disk.0, &self.default.0];
         let fact = format!("no other running server with a disk of type {own} can take a replica");
         match fallback {
             Fallback::Now => None,
             Fallback::After(server) => {
                 let name = self.topology.name_of(server);
-                let command = format!("dulse cluster forget {}", shell_word(&name));
+                let command = ShellCommand::new("dulse cluster forget").arg(&name);
                 let remedy = format!(
                     "{fact}, so start {name}. If it is permanently lost, run `{command}`, or wait \
                      for --shard-repair-delay: disks of type {default} are then used"

@@ -8,6 +8,7 @@ use std::fmt;
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    shell::ShellCommand,
     wire::{Epoch, VolumeConfig, VolumeReport},
 };
 
@@ -64,8 +65,8 @@ impl fmt::Display for Contradiction {
             Disagreement::NotAMember => write!(
                 f,
                 "{url} reports volume {volume}, which is assigned to other servers: this replica \
-                 is not in service, and may be newer or older than theirs; compare them with `dulse \
-                 volume repair {volume}`"
+                 is not in service, and may be newer or older than theirs; compare them with `{}`",
+                ShellCommand::new("dulse volume repair").arg(volume.to_string())
             ),
             Disagreement::EpochAhead { reported, agreed } => write!(
                 f,

@@ -7,11 +7,12 @@ use std::{
 
 use dulse_master_raft::{
     cluster_state::roster::{RosterEntry, TokenClaim},
-    finding::{named, shell_word},
+    finding::named,
 };
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
+    shell::ShellCommand,
     wire::Heartbeat,
 };
 
@@ -54,14 +55,20 @@ pub struct RefusedCopy {
 pub struct RefusedCopies(BTreeMap<String, RefusedCopy>);
 
 impl RefusedCopy {
+    /// The command that puts this copy in service.
+    pub(crate) fn accept_command(&self) -> ShellCommand {
+        ShellCommand::new("dulse cluster accept-copy").arg(&self.entry.url)
+    }
+
     /// The refusal message for a copy that is older than the directory in the roster.
     pub(crate) fn outdated_message(&self, known: &RosterEntry) -> String {
         let url = &self.entry.url;
         let original = &known.url;
         format!(
             "the data directory of {url} is a copy or a part of the one that last ran at {original}. Stop \
-             this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \
-             For a disk that was moved, see `dulse status`"
+             this server, and use the original. If that is lost, run `{}`. For a disk that was \
+             moved, see `dulse status`",
+            self.accept_command()
         )
     }
 
@@ -73,10 +80,10 @@ impl RefusedCopy {
         (!volumes.is_empty()).then(|| {
             format!(
                 "volume server {url} is refused, because its files of {} are older than those that it had: \
-                 stop it and put the newer ones back, or run `dulse cluster accept-copy {}` if they are \
+                 stop it and put the newer ones back, or run `{}` if they are \
                  permanently lost",
                 named(volumes.clone()),
-                shell_word(url)
+                self.accept_command()
             )
         })
     }

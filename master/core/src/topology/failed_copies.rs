@@ -5,6 +5,7 @@ use dulse_shared::{
     id::ServerId,
     plural::listed,
     protocol::pending_copies::STALL_LIMIT,
+    terminal::prose,
     wire::{FindingCode, VolumeConfig, bounded_sentence},
 };
 
@@ -81,8 +82,11 @@ fn describe(
     if let Some((server, error)) =
         targets.iter().chain(&sources).find_map(error_of).or_else(of_shards)
     {
-        text +=
-            &format!(", and {} reports \"{}\"", topology.name_of(server), bounded_sentence(error));
+        text += &format!(
+            ", and {} reports \"{}\"",
+            topology.name_of(server),
+            prose(bounded_sentence(error))
+        );
     }
     text
 }

@@ -10,6 +10,7 @@ use dulse_master_core::{
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::ServerId,
+    shell::ShellCommand,
     wire::{Code, DiskType, Problem},
 };
 
@@ -69,7 +70,8 @@ fn shortage(
     let (kind, flag) = if unsuited.is_empty() && *disk == DiskType::default() {
         (String::new(), String::new())
     } else {
-        (format!(" with a disk of type {}", disk.0), format!(" with `--dir DIR:{}`", disk.0))
+        let option = ShellCommand::only_option("--dir", format!("DIR:{}", disk.0));
+        (format!(" with a disk of type {}", disk.0), format!(" with `{option}`"))
     };
     let cause = if remaining == 0 {
         format!("it is the only volume server{kind} in service, so its data has nowhere to go")

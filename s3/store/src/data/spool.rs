@@ -16,6 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use dulse_shared::{
+    disk::temporary_file,
     net::gateway::{LocalVolumes, SpoolSpace},
     platform,
     wire::{Code, Problem},
@@ -181,7 +182,7 @@ impl SpoolWriter {
 
 impl BlockFile {
     fn create(dir: &Path) -> Result<Self> {
-        let file = tempfile::tempfile_in(dir).map_err(|cause| unavailable(dir, &cause))?;
+        let file = temporary_file(dir).map_err(|cause| unavailable(dir, &cause))?;
         Ok(Self { file, dir: dir.to_owned() })
     }
 
@@ -233,7 +234,7 @@ impl SpoolSpace for TemporaryDirectory {
 /// disk.
 pub fn check_spool_directory() -> Result<(), Problem> {
     let mut space = TemporaryDirectory::find();
-    tempfile::tempfile_in(space.dir()).map_err(|cause| unavailable(space.dir(), &cause))?;
+    temporary_file(space.dir()).map_err(|cause| unavailable(space.dir(), &cause))?;
     space.take(SEALED_BYTES as u64)
 }
 

@@ -2,7 +2,10 @@
 
 use std::io;
 
-use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
+use dulse_shared::{
+    id::{Cookie, NeedleKey, Ts, VolumeId},
+    shell::ShellCommand,
+};
 
 use crate::{
     engine::{needle_data::NeedleData, verified::Place, volume::Refusal},
@@ -107,8 +110,10 @@ pub enum WriteError {
     Refused(#[from] Refusal),
     /// A restored needle would leave too few offsets for deletes.
     #[error(
-        "volume {0} has reached the maximum size of a volume file: run `dulse volume vacuum --volume \
-         {0} --garbage-threshold 0`, and try again"
+        "volume {0} has reached the maximum size of a volume file: run `{vacuum}`, and try again",
+        vacuum = ShellCommand::new("dulse volume vacuum")
+            .option("--volume", .0.to_string())
+            .flag("--garbage-threshold 0")
     )]
     NoOffsets(VolumeId),
     /// The needle exceeds a limit of the file format.

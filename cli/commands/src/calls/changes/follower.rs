@@ -17,7 +17,7 @@ use std::{
 };
 
 use dulse_client::files::client::Client;
-use dulse_shared::{id::VolumeId, platform};
+use dulse_shared::{eprintln, id::VolumeId, platform, terminal::escaped};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -292,7 +292,8 @@ impl Follower<'_> {
     }
 
     fn print(&mut self, lines: impl IntoIterator<Item = Value>) -> io::Result<()> {
-        lines.into_iter().try_for_each(|line| self.output.write_all(format!("{line}\n").as_bytes()))
+        let mut lines = lines.into_iter().map(|line| format!("{}\n", escaped(line)));
+        lines.try_for_each(|line| self.output.write_all(line.as_bytes()))
     }
 
     fn save(&mut self) -> io::Result<()> {

@@ -6,7 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use dulse_s3_minio::SYSTEM_DIR;
-use dulse_shared::process::{Exit, restrict_file_permissions};
+use dulse_shared::{
+    process::{Exit, restrict_file_permissions},
+    shell::ShellCommand,
+};
 
 use super::{
     bucket_dirs::BucketDirs,
@@ -84,6 +87,8 @@ pub(in crate::roles) fn refuse(dirs: &[PathBuf]) -> Result<(), Exit> {
 
 fn refuse_one(dir: &Path) -> Result<(), String> {
     let shown = dir.display();
+    let import = ShellCommand::new("dulse s3 import").arg(dir);
+    let serve = ShellCommand::new("dulse minio server").arg(dir);
     // A read error is ignored, because one failed disk of several must not stop the server.
     if let Ok(Some(ImportRecord { is_complete: false, .. })) = ImportRecord::load(dir) {
         return Err(format!(
@@ -105,23 +110,23 @@ fn refuse_one(dir: &Path) -> Result<(), String> {
         if has_minios_data && consent()?.is_some() {
             return Err(format!(
                 "dulse used {shown} before MinIO did, so it cannot import at its start: unset \
-                 {IMPORT_MINIO_VARIABLE}, start it, and run `dulse s3 import {shown} BUCKET...`"
+                 {IMPORT_MINIO_VARIABLE}, start it, and run `{import} BUCKET...`"
             ));
         }
         // Only warn: earlier releases started in such a directory, and their data must still open.
         if has_minios_data {
             tracing::warn!(
-                "{shown} contains MinIO's data, which is not served: copy it with `dulse s3 import {shown}`"
+                "{shown} contains MinIO's data, which is not served: copy it with `{import}`"
             );
         }
     } else if is_initialized(&own_dir) {
         return Err(format!(
-            "dulse's data is in {shown}/{OWN_DIR}: name that directory, or run `dulse minio server {shown}`"
+            "dulse's data is in {shown}/{OWN_DIR}: name that directory, or run `{serve}`"
         ));
     } else if has_minios_data {
         return Err(format!(
             "{shown} contains MinIO's data, which dulse has not changed. If it is MinIO's only drive, \
-             run `dulse minio server {shown}`. Several drives need the online import: run MinIO as a \
+             run `{serve}`. Several drives need the online import: run MinIO as a \
              second service, give dulse empty directories, and run `dulse s3 import http://HOST:PORT`"
         ));
     }

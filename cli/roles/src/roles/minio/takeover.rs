@@ -14,7 +14,7 @@ use dulse_s3_gateway::import::{open_drive, refuse_unsupported};
 use dulse_s3_minio::{Changes, Drive, SYSTEM_DIR, Survey};
 use dulse_shared::{
     disk::create_dir, platform::space_at, plural::counted, process::background_runtime,
-    size::ByteSize,
+    shell::ShellCommand, size::ByteSize,
 };
 use dulse_volume::config::MinFreeSpace;
 
@@ -279,7 +279,8 @@ impl Takeover {
                 tracing::warn!(
                     "{missing} of the imported object versions and buckets are missing from MinIO's \
                      files in {minio_dir}, and dulse keeps its copies. If clients deleted them, \
-                     `dulse s3 import {minio_dir} --delete` repeats that"
+                     `{}` repeats that",
+                    ShellCommand::new("dulse s3 import").arg(&self.minio_dir).flag("--delete")
                 );
                 return None;
             }

@@ -12,6 +12,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
     process::Exit,
+    shell::ShellCommand,
 };
 use dulse_volume::config::check_volume_size_limit;
 
@@ -273,11 +274,11 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
 }
 
 /// A command for the user to try, addressed to the master at `url`.
-fn first_command(args: &ServerArgs, url: &str) -> String {
+fn first_command(args: &ServerArgs, url: &str) -> ShellCommand {
     let curl = args.listen.tls.authority.curl();
     if args.fid_api.s3_only {
-        format!("{curl} {url}/cluster/health")
+        curl.arg(format!("{url}/cluster/health"))
     } else {
-        format!("{curl} -F file=@README.md {url}/submit")
+        curl.flag("-F file=@README.md").arg(format!("{url}/submit"))
     }
 }

@@ -9,6 +9,7 @@ use dulse_backup::directory::BackupDir;
 use dulse_shared::{
     net::{address::ServerAddress, wildcard::is_this_machine},
     process::Exit,
+    shell::ShellCommand,
 };
 use dulse_volume::disk::share_a_server;
 
@@ -64,9 +65,9 @@ pub(super) fn keeps_one_volume_server(plan: &ServerPlan<'_>, dirs: &[PathBuf]) -
     if share_a_server(dirs) {
         tracing::info!(
             "these directories belong to one volume server, so replacing one of their disks needs a \
-             restart. To give each its own, run `dulse cluster drain {}`, then stop this server, \
+             restart. To give each its own, run `{}`, then stop this server, \
              empty them, and start it again",
-            plan.volume.public()
+            ShellCommand::new("dulse cluster drain").arg(plan.volume.public())
         );
         return true;
     }

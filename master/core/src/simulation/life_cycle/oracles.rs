@@ -9,6 +9,7 @@ use dulse_master_raft::{
 use dulse_shared::{
     capacity::Work,
     id::{ServerId, VolumeId},
+    shell::ShellCommand,
     wire::{ChangeCoding, CodingStage, FeatureLevel, VolumeConfig},
 };
 
@@ -345,8 +346,10 @@ fn decode(world: &mut World, volume: VolumeId) -> bool {
 }
 
 /// The volumes that `commands` decode, or `None` unless all are `dulse volume decode` commands.
-fn decoded_by(commands: &[String]) -> Option<Vec<VolumeId>> {
-    let id = |command: &String| command.strip_prefix("dulse volume decode ")?.parse().ok();
+fn decoded_by(commands: &[ShellCommand]) -> Option<Vec<VolumeId>> {
+    let id = |command: &ShellCommand| {
+        command.as_str().strip_prefix("dulse volume decode ")?.parse().ok()
+    };
     commands.iter().map(id).collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty())
 }
 

@@ -11,7 +11,7 @@ use std::{
     fmt,
 };
 
-use dulse_shared::{id::ClusterId, wire::FeatureLevel};
+use dulse_shared::{id::ClusterId, shell::ShellCommand, wire::FeatureLevel};
 
 use super::{
     founding::{Responses, list},
@@ -258,8 +258,9 @@ impl fmt::Display for Obstacle {
             Self::Removed(master) => write!(
                 f,
                 "{master} was removed from the cluster: move its master directory aside, start it \
-                 and run `dulse cluster masters add {master}`, or stop it, remove it from --peers \
-                 on every master and restart them one at a time"
+                 and run `{}`, or stop it, remove it from --peers on every master and restart them \
+                 one at a time",
+                ShellCommand::new("dulse cluster masters add").arg(master.to_string())
             ),
             Self::Rejoining(master) => {
                 write!(f, "{master} lost its directory and is rejoining: wait for its vote")
@@ -267,7 +268,8 @@ impl fmt::Display for Obstacle {
             Self::UnlistedMember(master) => write!(
                 f,
                 "the list omits the master {master}: add it to --peers on every master, or run \
-                 `dulse cluster masters remove {master}`"
+                 `{}`",
+                ShellCommand::new("dulse cluster masters remove").arg(master.to_string())
             ),
             Self::EvenCount(count) => write!(
                 f,

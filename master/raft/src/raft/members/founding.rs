@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_shared::net::address::ServerAddress;
+use dulse_shared::{net::address::ServerAddress, shell::ShellCommand};
 
 use super::hello::{Introduction, MasterState};
 use crate::raft::type_config::{NodeId, Peer};
@@ -143,10 +143,13 @@ fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction
     };
     if members.values().all(|peer| *peer != me.address) {
         let here = &me.address.address;
+        let status = ShellCommand::new("dulse status").option("--master", ask.to_string());
+        let add = ShellCommand::new("dulse cluster masters add")
+            .arg(here.to_string())
+            .option("--master", ask.to_string());
         return Step::NeedsOperator(format!(
             "the cluster of {ask} has no master at {here} yet. It is added automatically once all \
-             masters run with the same --peers (see `dulse status --master {ask}`), or by `dulse \
-             cluster masters add {here} --master {ask}`"
+             masters run with the same --peers (see `{status}`), or by `{add}`"
         ));
     }
     match leader {

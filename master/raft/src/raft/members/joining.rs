@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     clock::{BootTime, Clock},
+    shell::ShellCommand,
     wire::FindingCode,
 };
 use parking_lot::Mutex;
@@ -124,8 +125,9 @@ fn unlisted_applicant(raft: &Raft) -> Option<String> {
         let here = &raft.status.address;
         format!(
             "the cluster has a single master, and {new} is waiting to join it: restart {here} with \
-             --peers {}, or run `dulse cluster masters add {new}`",
-            list(&applicant.peers)
+             --peers {}, or run `{}`",
+            list(&applicant.peers),
+            ShellCommand::new("dulse cluster masters add").arg(new.to_string())
         )
     })
 }

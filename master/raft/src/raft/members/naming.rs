@@ -15,15 +15,13 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     id::ClusterId,
     net::address::ServerAddress,
+    shell::ShellCommand,
+    terminal::prose,
     wire::FindingCode,
 };
 use parking_lot::Mutex;
 
-use crate::{
-    config::VolumesBeside,
-    finding::{Finding, shell_word},
-    raft::node::Raft,
-};
+use crate::{config::VolumesBeside, finding::Finding, raft::node::Raft};
 
 /// How long a volume server of another cluster is remembered. Servers report at least every five
 /// seconds, so one that is silent for this long has stopped, or has found its own masters.
@@ -105,13 +103,14 @@ impl ClusterIdGuard {
     /// know.
     pub(super) fn lost_cluster(&self) -> Option<String> {
         let (cluster, servers) = self.other_cluster(self.beside.as_ref())?;
+        let recover = recover_command(&servers);
         Some(format!(
             "cannot initialize the cluster: volume servers {servers} belong to cluster {cluster}, \
              which is unknown to the masters. Their data can still be read from them directly. If \
              only this master was replaced, wait: it rejoins the others by itself. If \
              they belong to a different cluster, correct their --master. If the masters lost \
              their data directories ({} on this master), restore them from a backup and restart; \
-             without a backup, run `dulse cluster recover --from {servers}`, listing all volume \
+             without a backup, run `{recover}`, listing all volume \
              servers (see docs/reference/recovery.md)",
             self.dir.display()
         ))
@@ -157,11 +156,15 @@ pub(in crate::raft) fn finding(raft: &Raft) -> Option<Finding> {
         );
         return Some(Finding::new(FindingCode::ServerOtherCluster, sentence));
     }
-    let command = format!("dulse cluster recover --from {}", shell_word(&servers));
+    let command = recover_command(&servers);
     let sentence = format!(
         "{fact}: if the masters lost their directories ({} on this one), start them on those again, or \
          run `{command}` with all volume servers; otherwise correct the servers' --master",
-        raft.naming.dir.display()
+        prose(raft.naming.dir.display())
     );
     Some(Finding::new(FindingCode::MastersLost, sentence).with_commands([command]))
+}
+
+fn recover_command(servers: &str) -> ShellCommand {
+    ShellCommand::new("dulse cluster recover").option("--from", servers)
 }

@@ -12,7 +12,7 @@ use std::{
 
 use axum::body::Body;
 use dulse_catalog::protocol::Salvage;
-use dulse_shared::backoff::doubled;
+use dulse_shared::{backoff::doubled, shell::ShellCommand};
 use dulse_shared::{
     net::address::ServerAddress,
     wire::{Code, Problem},
@@ -208,7 +208,8 @@ async fn require_all_damaged(raft: &Raft) -> Result<(), Problem> {
             Err(_) if !is_voter => continue,
             Err(error) => format!(
                 "master {address} may have a healthy catalog ({error}): start it, or remove it \
-                 with `dulse cluster masters remove {address}`"
+                 with `{}`",
+                ShellCommand::new("dulse cluster masters remove").arg(address.to_string())
             ),
         };
         return Err(Problem::new(Code::NotReady, message));

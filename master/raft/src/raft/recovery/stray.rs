@@ -13,12 +13,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_shared::{id::ClusterId, wire::FindingCode};
+use dulse_shared::{id::ClusterId, shell::ShellCommand, wire::FindingCode};
 use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::{
-    finding::{Finding, Verdict, move_aside, shell_word},
+    finding::{Finding, Verdict, move_aside},
     raft::{
         members::{
             founding::{Responses, list},
@@ -176,7 +176,8 @@ pub(in crate::raft) fn removal_finding(raft: &Raft) -> Finding {
     let command = command_for(&std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()));
     let sentence = format!(
         "master {here} was removed from its cluster, or replaced: stop it. To add it again, run `{command}` \
-         there and start it; unless it then joins by itself, run `dulse cluster masters add {here}`"
+         there and start it; unless it then joins by itself, run `{}`",
+        ShellCommand::new("dulse cluster masters add").arg(here.to_string())
     );
     Finding::new(FindingCode::MasterRemoved, sentence).with_commands([command]).on_host(&here.host)
 }
@@ -199,11 +200,10 @@ fn stray_dir(master_dir: &Path, cluster: Option<ClusterId>) -> PathBuf {
 
 /// Returns the shell command that moves `dir` aside. If `dir` is a mount point, which cannot be
 /// renamed, the command moves its contents.
-fn command_for(dir: &Path) -> String {
+fn command_for(dir: &Path) -> ShellCommand {
     let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
-    let path = dir.display().to_string();
     if dir.parent().and_then(device) == device(dir) {
-        return move_aside(&path);
+        return move_aside(dir);
     }
-    format!("cd {} && mkdir .aside && mv -- * .aside", shell_word(&path))
+    ShellCommand::new("cd").arg(dir).and("mkdir .aside").and("mv -- * .aside")
 }

@@ -33,7 +33,7 @@ impl Raft {
     pub(super) fn how_to_rejoin(&self) -> String {
         format!(
             "Run `{}`, and start it with --peers listing all masters: it then rejoins them",
-            move_aside(&self.path.parent().unwrap_or(&self.path).to_string_lossy())
+            move_aside(self.path.parent().unwrap_or(&self.path))
         )
     }
 }

@@ -22,6 +22,7 @@ use dulse_s3_store::{
         store::Store,
     },
 };
+use dulse_shared::shell::ShellCommand;
 
 use super::{
     attempts::in_backup,
@@ -172,8 +173,9 @@ impl Preparation<'_> {
         let refuse = |problem: String| {
             Err(ImportFailure::Refused(format!(
                 "bucket {} {problem}: name a new bucket with --to, or accept that with \
-                 `--owner {owner}`",
-                request.bucket()
+                 `{}`",
+                request.bucket(),
+                ShellCommand::only_option("--owner", owner)
             )))
         };
         let other_owner = || refuse(format!("belongs to {owner:?} now"));

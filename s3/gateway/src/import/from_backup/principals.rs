@@ -16,6 +16,7 @@ use dulse_s3_store::{
         store::Store,
     },
 };
+use dulse_shared::shell::ShellCommand;
 use parking_lot::Mutex;
 
 use super::attempts::in_backup;
@@ -95,8 +96,9 @@ impl<'a> Principals<'a> {
     pub(super) async fn check_policy(&self, bucket: &str, row: &PolicyRow) -> ImportResult<()> {
         let refuse = |cause: String| {
             ImportFailure::Refused(format!(
-                "cannot restore the policy of bucket {bucket}, because {cause}: pass `--to \
-                 {bucket}` for a private bucket, and then set its policy"
+                "cannot restore the policy of bucket {bucket}, because {cause}: pass `{}` for a \
+                 private bucket, and then set its policy",
+                ShellCommand::only_option("--to", bucket)
             ))
         };
         let dialect = dialect::read(self.backup).await.map_err(in_backup)?;

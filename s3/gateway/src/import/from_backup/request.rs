@@ -109,6 +109,13 @@ impl FromStr for ObjectTarget {
     }
 }
 
+impl ObjectTarget {
+    /// The target as a command takes it, without the escapes of its `Display`.
+    pub fn argument(&self) -> String {
+        format!("s3://{}/{}", self.bucket, self.scope.text())
+    }
+}
+
 impl fmt::Display for ObjectTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "s3://{}/{}", self.bucket, self.scope.text().escape_debug())

@@ -50,9 +50,9 @@ pub fn refuse_unsupported(survey: &Survey) -> Result<(), String> {
     match survey.unsupported_count {
         0 => Ok(()),
         count => Err(format!(
-            "nothing was imported, because dulse cannot read {count} of MinIO's files, such as:\n  {}\n\
-             {ONLINE_IMPORT}",
-            survey.unsupported.join("\n  ")
+            "nothing was imported, because dulse cannot read {count} of MinIO's files, such as: \
+             {}. {ONLINE_IMPORT}",
+            survey.unsupported.join("; ")
         )),
     }
 }

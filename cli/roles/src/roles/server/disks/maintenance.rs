@@ -9,6 +9,7 @@ use dulse_client::{Client, ClientError};
 use dulse_shared::{
     id::ServerId,
     net::tasks::Tasks,
+    shell::ShellCommand,
     wire::{ChangeCopies, Code, FindingCode},
 };
 
@@ -103,9 +104,9 @@ async fn forget(client: &Client, replaced: &BTreeSet<ServerId>) -> Result<(), Cl
         let forget = ChangeCopies::Forget { server: server.to_string(), is_sure: false };
         match client.change_copies(&forget).await {
             Ok(response) if response.is_asked => tracing::error!(
-                "the replaced disk {}. Mount it again, or give the data up with `dulse cluster \
-                 forget {server} --yes`",
-                response.done
+                "the replaced disk {}. Mount it again, or give the data up with `{}`",
+                response.done,
+                ShellCommand::new("dulse cluster forget").arg(server.to_string()).flag("--yes")
             ),
             Ok(_) => {}
             // The leader does not know this disk, so there is nothing to forget.
