@@ -115,7 +115,7 @@ class Cluster:
     def transfer(self):
         """Has the leader hand over to any other master."""
         body = json.dumps({"transfer": None})
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", "dulse-feature-level": "10"}
         master = self.wait_for_leader()
         status, _, answer = request(master.cluster_address, "POST", "/admin/masters", body, headers)
         if status != 200:
