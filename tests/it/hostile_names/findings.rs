@@ -33,7 +33,7 @@ const PROVOKED: &[(FindingCode, Provocation)] = &[
     (VolumeNotServed, invalid_volume_file),
     (VolumeCorrupt, corrupt_file),
     (MirrorFailing, failed_backup),
-    (ServerUnused, lone_rack),
+    (ServerUnused, lone_server),
     (ServerGone, stopped_server),
 ];
 
@@ -130,6 +130,8 @@ const LEFT_TO_THE_TYPE: &[FindingCode] = &[
     UntrustedClients,
     LocalUsersTrusted,
     UndeleteGap,
+    WrongCookies,
+    S3HostDoubtful,
 ];
 
 /// Directories with hostile names.
@@ -209,10 +211,11 @@ fn failed_backup(disks: &Disks) -> Vec<Server> {
     vec![server]
 }
 
-fn lone_rack(disks: &Disks) -> Vec<Server> {
+fn lone_server(disks: &Disks) -> Vec<Server> {
     let server = disks.server().flag("--default-replication=001").start();
     let neighbor = server.volume_server().flag(format!("--rack={FILE_NAME}.first")).start();
-    let lone = disks.place(server.volume_server(), "lone").start();
+    let elsewhere = server.volume_server().flag(format!("--data-center={FILE_NAME}"));
+    let lone = disks.place(elsewhere, "lone").start();
     vec![server, neighbor, lone]
 }
 
