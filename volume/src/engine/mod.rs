@@ -7,7 +7,7 @@
 //! - [`open`]: creation and crash recovery.
 //! - [`map`]: needle locations in memory. [`records`]: scans of a volume file.
 //! - [`compact`], [`scrub`], [`check`], [`expiry`]: vacuum, verification and expiry.
-//! - [`tombstones`]: what a volume remembers of deleted keys. `wrong_cookies`: guessed links.
+//! - [`tombstones`], `key_floor`: what a volume remembers of deleted keys. `wrong_cookies`: guessed links.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 //! - `wear`: repairs of bad sectors, and of a damaged index or header.
 //! - `displaced`: files that were removed or replaced while they were open.
@@ -25,6 +25,7 @@ pub(crate) mod deleted;
 pub(crate) mod displaced;
 pub mod expiry;
 pub mod findings;
+mod key_floor;
 pub mod lease;
 pub mod log;
 pub mod map;

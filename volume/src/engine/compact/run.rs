@@ -24,8 +24,8 @@ use crate::{
     engine::{
         base::{base_of, may_switch},
         displaced::is_displaced,
+        key_floor::keeps_tombstones,
         log::Log,
-        tombstones::keeps_tombstones,
         volume::Volume,
     },
     erasure::{BaseReader, ROW_BYTES},

@@ -8,10 +8,10 @@ use dulse_shared::id::{Cookie, NeedleKey};
 use super::{copy::Copy, error::CompactionError};
 use crate::{
     engine::{
+        key_floor::{DropRule, assigned_key},
         log::is_filler_key,
         map::Entry,
         records::{LiveEntry, RecordReader, Scanner, tombstone_entries},
-        tombstones::{DropRule, assigned_key},
     },
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize, encode_tombstone},
 };

@@ -19,8 +19,8 @@ use super::{
 };
 use crate::{
     engine::{
-        base::is_converting, moving::is_handing_over, space::are_uploads_paused,
-        tombstones::is_at_or_below_floor, verified::Place, volume::Volume,
+        base::is_converting, key_floor::is_at_or_below_floor, moving::is_handing_over,
+        space::are_uploads_paused, verified::Place, volume::Volume,
     },
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
