@@ -47,7 +47,7 @@ fn manifest(fid: &str, size: usize) -> Vec<u8> {
 
 #[test]
 fn the_collection_s3_cannot_be_deleted() {
-    let server = Server::builder().start();
+    let server = Server::builder().flag("--trusted-clients=127.0.0.1").start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());
     caller.put("/bucket/key", body(1, 100_000));

@@ -20,7 +20,8 @@ fn the_preview_of_a_link_deletes_no_collection_and_lists_no_fid() {
     assert_eq!(get(&url).text(), "photo");
 
     let volume = fid_of(&url).split(',').next().unwrap();
-    let (of_master, of_volume) = (server.master_cluster_address(), server.volume_cluster_address());
+    let of_master = server.master_cluster_address();
+    let of_volume = server.volume_cluster_address();
     for target in [
         format!("http://{of_volume}/admin/files?volume={volume}"),
         format!("http://{of_volume}/trusted/{}", fid_of(&url)),

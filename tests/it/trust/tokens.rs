@@ -62,7 +62,8 @@ fn a_server_with_volumes_refuses_what_needs_a_key_that_only_its_master_has() {
     let keys =
         [("jwt-read-signing-key-file", "GET", "POST"), ("jwt-signing-key-file", "POST", "GET")];
     for (key, closed, open) in keys {
-        let (port, cluster_port) = (free_port(), free_port());
+        let port = free_port();
+        let cluster_port = free_port();
         let master = || {
             let ports = Server::builder().port("port", port).port("cluster-port", cluster_port);
             ports.role(Role::Master).dir(files.0.path().join(key).with_extension("master"))

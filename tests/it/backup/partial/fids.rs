@@ -18,7 +18,7 @@ use crate::{
     },
     copies::{LIMIT, copies},
     harness::{Server, eventually},
-    http::{Answer, get, send},
+    http::{Answer, PEER, get, send},
     needles::{body, try_assign},
     scrubs::damage,
 };
@@ -172,7 +172,7 @@ fn an_upload_that_commits_during_the_restore_of_its_fid_wins() {
         assert_eq!(read(&server, &fid).unwrap(), mode.as_bytes());
     }
     let url = format!("http://{address}/gateway/{fid}?restore=missing");
-    assert_eq!(send(Method::PUT, &url, &[], b"old".to_vec()).status, 409);
+    assert_eq!(send(Method::PUT, &url, &[PEER], b"old".to_vec()).status, 409);
 }
 
 #[test]
