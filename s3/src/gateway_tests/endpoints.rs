@@ -97,6 +97,22 @@ async fn a_doubtful_host_is_recorded_only_by_a_bucket_listing_or_a_path_in_its_b
 }
 
 #[tokio::test]
+async fn a_client_that_starts_before_its_bucket_exists_records_no_host() {
+    let host = "archive.example.com";
+    for (request, expected) in
+        [("GET /?prefix=a", 400), ("PUT /report", 400), ("PUT /files/a", 200)]
+    {
+        let cluster = new_store().await;
+        assert_eq!(cluster.status_at(host, request).await, 200, "{request}");
+        cluster.as_root("PUT /archive", "").await;
+        assert_eq!(cluster.status_at(host, OTHER_BUCKET).await, expected, "{request}");
+    }
+    let cluster = new_store().await;
+    assert_eq!(cluster.status_at(host, "PUT /archive").await, 200);
+    assert_eq!(cluster.status_at(host, OTHER_BUCKET).await, 200);
+}
+
+#[tokio::test]
 async fn every_spelling_of_a_host_is_doubtful_but_no_address_or_listed_domain() {
     let cluster = new_store().await;
     for bucket in ["my.photos", "127", "files.eu"] {

@@ -1,7 +1,7 @@
 //! Requests to a host name that is not known to be an endpoint. They are read in path style, so a
 //! virtual-hosted one would act on the bucket that the first segment of its key names.
 //!
-//! Such a request is refused if its host is doubtful, and otherwise records the host by succeeding.
+//! Such a request is refused if its host is doubtful, and otherwise may record the host by succeeding.
 //! It is never read as virtual-hosted, which would send a path-style client to the wrong bucket.
 
 use axum::response::Response;
@@ -72,8 +72,15 @@ pub(super) async fn serve(
         }
         return pipeline.serve(head, body, entry).await;
     }
+    // A virtual-hosted client whose bucket does not exist yet must not record its host. Its ListObjects
+    // would succeed as a ListBuckets, and its upload of a key without a slash as a CreateBucket.
+    let shows_path_style = if head.bucket.is_empty() {
+        is_plain_bucket_listing(&head)
+    } else {
+        entry.operation != "CreateBucket" || prefixes(&host).any(|name| name == head.bucket)
+    };
     let response = pipeline.serve(head, body, entry).await?;
-    if let Err(error) = recorded::add(store, &host).await {
+    if shows_path_style && let Err(error) = recorded::add(store, &host).await {
         tracing::warn!("S3: cannot record the endpoint {host}, and will retry: {error}");
     }
     Ok(response)
