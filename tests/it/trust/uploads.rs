@@ -4,6 +4,7 @@ use super::{Client, Files, LISTED_ADDRESS, OWNER, fid_of};
 use crate::{
     harness::{Role, Server},
     http::get,
+    needles::body,
     site::Site,
 };
 
@@ -33,11 +34,14 @@ fn an_address_that_the_white_list_lacks_can_neither_assign_nor_upload() {
         }
     }
 
-    let path = Files::new();
-    let stored =
-        Site::of(&first, &first).expect(0, &format!("put {}", path.write("a", "text").display()));
-    let fid = stored.split_whitespace().next().unwrap();
-    assert_eq!(get(&format!("{}/{fid}", first.volume_url())).text(), "text");
+    // The command's address is not listed, so it uses the cluster port.
+    let files = Files::new();
+    for content in [body(1, 10), body(2, 3 << 20)] {
+        let put = format!("put {}", files.write("file", &content).display());
+        let stored = Site::of(&first, &first).expect(0, &put);
+        let fid = stored.split_whitespace().next().unwrap();
+        assert!(get(&format!("{}/{fid}", first.volume_url())).body == content);
+    }
 }
 
 #[test]

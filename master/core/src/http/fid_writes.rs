@@ -1,10 +1,10 @@
-//! Passes a delete or a chunk manifest to a volume server, for the master itself or for a client that
+//! Passes a delete or an upload to a volume server, for the master itself or for a client that
 //! only a master can tell to be trusted. The volume server never gets that client's credentials.
 
 use std::time::Duration;
 
 use axum::{
-    body::{Body, to_bytes},
+    body::{Body, HttpBody, to_bytes},
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
     response::Response,
@@ -30,7 +30,7 @@ use super::{
     state::HttpState,
 };
 
-/// The maximum size of a relayed body, which is that of a chunk manifest.
+/// The maximum size of a body that is buffered, which is that of a chunk manifest.
 const MAX_BODY_BYTES: usize = 1 << 20;
 /// The maximum size of the response to a write.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
@@ -65,16 +65,19 @@ pub(super) async fn relay_or_redirect(State(state): State<HttpState>, request: R
 pub(super) async fn relay(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let fid = fid_in(head.uri.path())?;
-    let body = to_bytes(body, MAX_BODY_BYTES).await;
-    let body =
-        body.map_err(|error| bad_request(format!("cannot read a body of up to 1 MiB: {error}")))?;
     let relayed = head
         .headers
         .iter()
         .filter(|(name, _)| is_relayed(name) || name.as_str().starts_with("if-"));
     let headers = relayed.map(|(name, value)| (name.clone(), value.clone())).collect();
-    let write = FidWrite { fid, method: head.method, uri: head.uri, headers, body };
-    write.send(&state).await
+    let write = FidWrite { fid, method: head.method, uri: head.uri, headers, body: Bytes::new() };
+    if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
+        return write.stream(&state, body).await;
+    }
+    let body = to_bytes(body, MAX_BODY_BYTES).await;
+    let body =
+        body.map_err(|error| bad_request(format!("cannot read a body of up to 1 MiB: {error}")))?;
+    FidWrite { body, ..write }.send(&state).await
 }
 
 /// Deletes a file for an administrator. Returns whether it existed.
@@ -141,7 +144,9 @@ impl FidWrite {
         state.check_fid_api(Caller::Trusted)?;
         let mut failures = Vec::new();
         for server in lookup::peer_locations(&state.cluster, self.fid.volume).await? {
-            let sent = tokio::time::timeout(LIMIT, self.send_to(state, server)).await;
+            let sent =
+                tokio::time::timeout(LIMIT, self.send_to(state, server, self.body.clone().into()))
+                    .await;
             match sent.map_err(|_| unknown_outcome("the volume server did not respond in time"))? {
                 Ok(response) => return Ok(response),
                 Err(PeerError::Unreachable { url, source }) if source.is_connect() => {
@@ -150,20 +155,39 @@ impl FidWrite {
                 Err(error) => return Err(unknown_outcome(error)),
             }
         }
+        Err(self.unreachable(&failures.join("; ")))
+    }
+
+    /// Sends a large `body` as it arrives, and so only to the primary. The client has the timeout,
+    /// because its link decides how long that takes.
+    async fn stream(&self, state: &HttpState, body: Body) -> Reply {
+        state.check_fid_api(Caller::Trusted)?;
+        let servers = lookup::peer_locations(&state.cluster, self.fid.volume).await?;
+        let primary =
+            servers.into_iter().next().ok_or_else(|| self.unreachable("none is running"))?;
+        self.send_to(state, primary, body).await.map_err(|error| match error {
+            PeerError::Unreachable { url, source } if source.is_connect() => {
+                self.unreachable(&format!("{url}: {source}"))
+            }
+            error => unknown_outcome(error),
+        })
+    }
+
+    fn unreachable(&self, cause: &str) -> Problem {
+        let volume = self.fid.volume;
         let message = format!(
-            "no replica of volume {} is reachable ({}); nothing was changed: try again",
-            self.fid.volume,
-            failures.join("; ")
+            "no replica of volume {volume} is reachable ({cause}); nothing was changed: try again"
         );
-        Err(Problem::new(Code::VolumeUnavailable, message))
+        Problem::new(Code::VolumeUnavailable, message)
     }
 
     async fn send_to(
         &self,
         state: &HttpState,
         server: PeerLocation,
+        body: Body,
     ) -> Result<Response, PeerError> {
-        let mut request = Request::new(Body::from(self.body.clone()));
+        let mut request = Request::new(body);
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
