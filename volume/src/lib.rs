@@ -34,7 +34,7 @@ mod replication;
 pub mod server;
 pub mod store;
 
-pub use cluster::{access::Trust, masters::Masters};
+pub use cluster::masters::Masters;
 pub use config::{
     DirConfig, DirLimits, VolumeOptions, VolumeServerConfig, check_volume_size_limit,
 };

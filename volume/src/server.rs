@@ -142,12 +142,13 @@ impl VolumeServer {
         tasks.spawn("exhausted replicas", warn_primaries(replicator.clone()));
         let coding = CodingService::start(&replicator, tasks).await?;
         let (acknowledge, acknowledged) = watch::channel(false);
+        let masters = Arc::new(masters_of(&config, &store));
         let mut server = Self {
             store,
             public: public.address,
             cluster: cluster.address,
             cluster_url: cluster.reached_at(&at.advertise),
-            masters: Arc::new(masters_of(&config)),
+            masters,
             acknowledged,
             report_numbers: Arc::default(),
             incarnation: run,
@@ -377,9 +378,10 @@ async fn open_store(
     Ok((store, jobs))
 }
 
-fn masters_of(config: &VolumeServerConfig) -> Masters {
+fn masters_of(config: &VolumeServerConfig, store: &Store) -> Masters {
     let own = Protections::of(&config.listening.tokens, config.options.s3_only);
-    let access = ClientAccess::new(own, config.options.distrusts_owner);
+    let access =
+        ClientAccess::new(own, store.level().protections(), config.options.distrusts_owner);
     Masters::new(config.masters.clone()).with_access(access)
 }
 

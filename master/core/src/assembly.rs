@@ -77,8 +77,10 @@ pub fn serving(
     cluster.access.configure(AccessSettings {
         trusted_clients: config.trusted_clients,
         is_trust_implicit: options.is_trust_implicit,
-        trusted_uploads_only: options.trusted_uploads_only,
-        protections: Protections::of(&config.listening.tokens, options.s3_only),
+        protections: Protections {
+            trusted_uploads_only: options.trusted_uploads_only,
+            ..Protections::of(&config.listening.tokens, options.s3_only)
+        },
         admits_all_local_users: config.listening.admits_all_local_users(),
         keep_deleted: options.keep_deleted,
     });

@@ -27,6 +27,10 @@ const MAX_REPORTED: usize = 16;
 
 /// The [`UntrustedRequest::alternative`] of a delete.
 pub const OTHER_WAYS_TO_DELETE: &str = "To delete, you can also send a master the token of its --admin-token-file, or run `dulse delete`";
+/// The [`UntrustedRequest::action`] of an upload under `--trusted-uploads-only`.
+pub const RESTRICTED_UPLOAD: &str = "with --trusted-uploads-only, adding a file";
+/// The [`UntrustedRequest::alternative`] of such an upload.
+pub const OTHER_WAYS_TO_UPLOAD: &str = "To upload, you can also send a master's /submit the token of its --admin-token-file, or run `dulse put`";
 
 /// A request that needs a trusted client, and has none.
 pub struct UntrustedRequest<'a> {

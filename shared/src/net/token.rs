@@ -145,8 +145,8 @@ impl TokenKey {
         let by = if may_list { "/dir/assign?cm=true" } else { "/dir/assign" };
         let text = format!(
             "wrong jwt: the token for {fid} {cause}; get one from {by} for \
-             a new file, or from /dir/lookup?fileId={fid} for an existing file (add &read=yes to \
-             read it)"
+             a new file, or from /dir/lookup?fileId={fid}&verbose=true for an existing file (add \
+             &read=yes to read it)"
         );
         Err(Problem::new(Code::Unauthorized, text))
     }

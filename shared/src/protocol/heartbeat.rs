@@ -179,9 +179,7 @@ pub struct Orders {
     pub trusted_clients: Option<TrustedClients>,
     /// Whether `trusted_clients` is a default, which a server behind a proxy narrows.
     pub is_trust_implicit: bool,
-    /// This master's `--trusted-uploads-only`. The leader's applies.
-    pub trusted_uploads_only: bool,
-    /// This master's own protections.
+    /// This master's own protections. One applies to a volume server once every master has it.
     pub protections: Protections,
     /// This master's `--keep-deleted`.
     pub keep_deleted_secs: u64,

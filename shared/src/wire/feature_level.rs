@@ -20,7 +20,7 @@ use super::{Code, Problem};
 /// | 7 | 0.3.0 | Staged moves, placements as the least separation, stored page checksums |
 /// | 8 | 0.4.0 | Compression, counts of bad sectors, editable disk types and placements |
 /// | 9 | 0.5.0 | Trusted clients, revoked secret keys, the origin of declared policies, undelete, upload links |
-/// | 10 | 0.6.0 | Kept tombstones and the key floor, S3's recorded endpoints |
+/// | 10 | 0.6.0 | Kept tombstones and the key floor, stored protections, S3's recorded endpoints |
 ///
 /// This build runs a cluster from [`Self::LOWEST`] on. It reads the data of every level, and raises a
 /// lower one by itself. The names of lower levels serve only those readers.
@@ -46,6 +46,8 @@ impl FeatureLevel {
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
     /// The level from which vacuums keep recent tombstones, and record the highest key that they drop.
     pub const KEY_FLOOR: Self = Self(10);
+    /// The level from which volume servers store their masters' protections.
+    pub const STORED_PROTECTIONS: Self = Self(10);
     /// The level from which the catalog records the host names of S3's endpoints.
     pub const S3_ENDPOINTS: Self = Self(10);
     /// The lowest level at which this build takes writes, which is the previous release's highest.

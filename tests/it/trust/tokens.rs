@@ -3,7 +3,7 @@
 use super::{ADMIN_TOKEN, Files, LIMIT, OWNER, OWNERS_PROXY, fid_of};
 use crate::{
     harness::{Role, Server, eventually, free_port},
-    http::get,
+    http::{attempt, get},
 };
 
 #[test]
@@ -69,10 +69,10 @@ fn a_server_with_volumes_refuses_what_needs_a_key_that_only_its_master_has() {
             ports.role(Role::Master).dir(files.0.path().join(key).with_extension("master"))
         };
         let mut keyless_master = master().start();
-        let keyless = keyless_master.volume_server().start();
+        let mut keyless = keyless_master.volume_server().start();
         let url = OWNER.submit(&keyless_master, "", "secret");
         assert!(keyless_master.terminate().success());
-        let master = master().flag(files.flag(key, "key")).start();
+        let mut master = master().flag(files.flag(key, "key")).start();
 
         eventually("the finding", LIMIT, || {
             let health = get(&format!("{}/cluster/health", master.master_url())).text();
@@ -83,7 +83,15 @@ fn a_server_with_volumes_refuses_what_needs_a_key_that_only_its_master_has() {
             |method| OWNERS_PROXY.send(method, &url, if method == "GET" { "" } else { "secret" });
         assert!(send(closed).error(503, "not_ready").contains(key));
         eventually("the other requests", LIMIT, || (send(open).status < 300).then_some(()));
-        drop(keyless);
+
+        // The requirement outlasts a restart without a master.
+        assert!(master.terminate().success());
+        keyless.kill9();
+        keyless.spawn();
+        let refusal = eventually("the restarted server", LIMIT, || {
+            attempt(closed.parse().unwrap(), &url, &[], Vec::new()).ok()
+        });
+        assert!(refusal.error(503, "not_ready").contains(key));
     }
 }
 

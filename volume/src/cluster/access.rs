@@ -1,4 +1,7 @@
 //! What the masters have said about the clients of this server's public port.
+//!
+//! A protection is *required* once every master has it. So a rolling restart that adds one, and takes the
+//! masters last, has no outage.
 
 use std::collections::BTreeMap;
 
@@ -24,64 +27,57 @@ pub struct ClientAccess {
     pub(crate) refusals: Refusals,
 }
 
-/// Who may write without a token.
-#[derive(Clone, Debug, Default)]
-pub struct Trust {
-    pub clients: TrustedClients,
-    /// Whether other clients may not even add files.
-    pub is_needed_for_uploads: bool,
-}
-
 #[derive(Debug, Default)]
 struct Rules {
-    /// `None` until a leader has responded.
-    trust: Option<Trust>,
+    /// The leader's `--trusted-clients`. `None` until a leader has responded.
+    trusted_clients: Option<TrustedClients>,
     /// The protections in each master's last response.
     of_masters: BTreeMap<String, Protections>,
-    /// The flag that every master has and this server lacks, if reads need one. Likewise for writes.
-    lacking_for_reads: Option<&'static str>,
-    lacking_for_writes: Option<&'static str>,
+    /// The required protections. Until a master responds, they are those of the server's last run.
+    required: Protections,
 }
 
 impl ClientAccess {
-    pub(crate) fn new(own: Protections, distrusts_owner: bool) -> Self {
-        Self { own, distrusts_owner, ..Self::default() }
+    pub(crate) fn new(own: Protections, required: Protections, distrusts_owner: bool) -> Self {
+        let rules = RwLock::new(Rules { required, ..Rules::default() });
+        Self { own, distrusts_owner, rules, refusals: Refusals::default() }
     }
 
-    /// Adopts the leader's rules for writes.
-    pub fn set_trust(&self, trust: Trust) {
-        self.rules.write().trust = Some(trust);
+    /// Adopts the leader's list of trusted clients.
+    pub fn trust(&self, clients: TrustedClients) {
+        self.rules.write().trusted_clients = Some(clients);
     }
 
-    /// Applies `decide` to the leader's rules. `None` until a leader has sent them.
-    pub(crate) fn with_trust<T>(&self, decide: impl FnOnce(&Trust) -> T) -> Option<T> {
-        self.rules.read().trust.as_ref().map(decide)
+    /// Applies `decide` to the trusted clients. `None` until a leader has sent them.
+    pub(crate) fn with_trusted<T>(&self, decide: impl FnOnce(&TrustedClients) -> T) -> Option<T> {
+        self.rules.read().trusted_clients.as_ref().map(decide)
+    }
+
+    pub(crate) fn required(&self) -> Protections {
+        self.rules.read().required
     }
 
     /// Records the response of `master`.
     pub(super) fn heard(&self, master: String, orders: &Orders) {
         if let Some(clients) = &orders.trusted_clients {
             let drops_owner = orders.is_trust_implicit && self.distrusts_owner;
-            let clients = if drops_owner { clients.without_owner() } else { clients.clone() };
-            self.set_trust(Trust { clients, is_needed_for_uploads: orders.trusted_uploads_only });
+            self.trust(if drops_owner { clients.without_owner() } else { clients.clone() });
         }
         let mut rules = self.rules.write();
         rules.of_masters.insert(master, orders.protections);
-        rules.compare_with(self.own);
+        rules.update_required();
     }
 
     /// Forgets a master that this server no longer sends heartbeats to.
     pub(super) fn forget(&self, master: &str) {
         let mut rules = self.rules.write();
         rules.of_masters.remove(master);
-        rules.compare_with(self.own);
+        rules.update_required();
     }
 
-    /// Fails if a public read or write would bypass a protection that all masters have.
+    /// Fails if a public read or write would bypass a required protection.
     pub(crate) fn require_protections(&self, is_read: bool) -> Result<(), Problem> {
-        let rules = self.rules.read();
-        let lacking = if is_read { rules.lacking_for_reads } else { rules.lacking_for_writes };
-        let Some(flag) = lacking else { return Ok(()) };
+        let Some(flag) = self.lacking_flag(is_read) else { return Ok(()) };
         let message = format!(
             "this volume server lacks {flag}, which all masters have: restart it with that flag"
         );
@@ -90,8 +86,7 @@ impl ClientAccess {
 
     /// Names the protections that this server lacks.
     pub(super) fn warning(&self) -> Option<Warning> {
-        let rules = self.rules.read();
-        let (flags, requests) = match (rules.lacking_for_reads, rules.lacking_for_writes) {
+        let (flags, requests) = match (self.lacking_flag(true), self.lacking_flag(false)) {
             (None, None) => return None,
             (Some(flag), None) => (flag.to_owned(), "reads"),
             (None, Some(flag)) => (flag.to_owned(), "writes"),
@@ -103,20 +98,26 @@ impl ClientAccess {
              with the masters' settings"
         )))
     }
+
+    /// The flag that this server lacks for public reads, or else for public writes.
+    fn lacking_flag(&self, is_read: bool) -> Option<&'static str> {
+        let required = self.required();
+        if self.own.s3_only {
+            None
+        } else if required.s3_only {
+            Some(S3_ONLY)
+        } else if is_read {
+            (required.read_key && !self.own.read_key).then_some(READ_KEY)
+        } else {
+            (required.write_key && !self.own.write_key).then_some(WRITE_KEY)
+        }
+    }
 }
 
 impl Rules {
-    /// A protection counts only once every master has it, so that a rolling restart which takes the
-    /// masters last has no outage.
-    fn compare_with(&mut self, own: Protections) {
-        let lacks = |has: fn(&Protections) -> bool, flag| {
-            let is_required = !self.of_masters.is_empty() && self.of_masters.values().all(has);
-            (is_required && !has(&own) && !own.s3_only).then_some(flag)
-        };
-        let s3_only = lacks(|it| it.s3_only, S3_ONLY);
-        let for_reads = s3_only.or(lacks(|it| it.read_key, READ_KEY));
-        let for_writes = s3_only.or(lacks(|it| it.write_key, WRITE_KEY));
-        (self.lacking_for_reads, self.lacking_for_writes) = (for_reads, for_writes);
+    fn update_required(&mut self) {
+        let of_all = self.of_masters.values().copied().reduce(Protections::shared_with);
+        self.required = of_all.unwrap_or(self.required);
     }
 }
 
@@ -125,18 +126,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_required_only_while_every_master_has_it() {
+    fn a_protection_is_required_only_while_every_master_has_it() {
         let access = ClientAccess::default();
-        let hear = |master: &str, read_key| {
-            let protections = Protections { read_key, ..Protections::default() };
+        let hear = |master: &str, has| {
+            let protections =
+                Protections { read_key: has, trusted_uploads_only: has, ..Protections::default() };
             access.heard(master.to_owned(), &Orders { protections, ..Orders::default() });
-            [true, false].map(|is_read| access.require_protections(is_read).is_ok())
+            assert!(access.require_protections(false).is_ok());
+            [access.require_protections(true).is_err(), access.required().trusted_uploads_only]
         };
-        assert_eq!(hear("one", false), [true, true]);
-        assert_eq!(hear("two", true), [true, true]);
-        assert_eq!(hear("one", true), [false, true]);
+        assert_eq!(hear("one", false), [false; 2]);
+        assert_eq!(hear("two", true), [false; 2]);
+        assert_eq!(hear("one", true), [true; 2]);
         assert!(access.warning().unwrap().sentence.contains(READ_KEY));
-        assert_eq!(hear("three", false), [true, true]);
+        assert_eq!(hear("three", false), [false; 2]);
         access.forget("three");
         assert!(access.require_protections(true).is_err());
     }

@@ -391,7 +391,8 @@ impl Reporter {
         Ok(())
     }
 
-    /// Stores the feature level, the coding default and the timeline. Returns whether they are in effect.
+    /// Stores the feature level, the coding default, the timeline and the required protections. Returns
+    /// whether they are in effect.
     async fn adopt_settings(&self, orders: &Orders) -> Result<bool, ReporterError> {
         let Orders { feature_level: level, codes_by_default, timeline, .. } = *orders;
         let supported = level.admit("this volume server", FeatureLevel::HIGHEST);
@@ -400,6 +401,9 @@ impl Reporter {
         let level = (level > known.active()).then_some(level);
         let coding = codes_by_default.filter(|_| codes_by_default > known.codes_by_default());
         let timeline = (timeline > known.timeline()).then_some(timeline);
+        let required = self.context.masters.access.required();
+        let is_storable = orders.feature_level >= FeatureLevel::STORED_PROTECTIONS;
+        let protections = (is_storable && required != known.protections()).then_some(required);
         let save = move |store: &Store| {
             let stored = store.level();
             for error in level.into_iter().flat_map(|level| stored.raise(level)) {
@@ -418,8 +422,12 @@ impl Reporter {
                     "cannot save the timeline of the recovered masters to disk: {error}"
                 );
             }
+            for error in protections.into_iter().flat_map(|it| stored.store_protections(it)) {
+                tracing::error!("cannot save the masters' access settings to disk: {error}");
+            }
         };
-        let has_news = level.is_some() || coding.is_some() || timeline.is_some();
+        let has_news =
+            level.is_some() || coding.is_some() || timeline.is_some() || protections.is_some();
         Ok(!has_news || self.storing.run(&self.context.store, save).await)
     }
 

@@ -21,18 +21,18 @@ use dulse_shared::{
     capacity::Work,
     clock::{BootTime, Clock},
     disk::DiskFailure,
-    id::{ClusterId, ServerId},
-    protocol::disk_progress::DiskProgress,
+    id::ClusterId,
+    protocol::{access::Protections, disk_progress::DiskProgress},
     wire::{DiskType, FeatureLevel, Timeline, bounded_sentence},
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::{
     BadSectors, SectorDisk, VolumeName,
     client_use::ClientUse,
     dirty::DirtyVolumes,
     file::{Disk, Lock, durable_replace, read_small_file},
+    identity::{Identity, IdentityFile},
     space::DirSpace,
     trash::Trash,
 };
@@ -44,16 +44,6 @@ pub const IDENTITY_FILE: &str = "dulse.json";
 const FORMAT_VERSION: u32 = FeatureLevel::HIGHEST.0;
 /// How long the checks of a directory's mount may keep failing before the directory has failed.
 const ERROR_GRACE_PERIOD: Duration = Duration::from_millis(1500);
-
-/// The server and the cluster that own a directory.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Identity {
-    /// The directory's format version, which is the cluster's feature level.
-    pub version: u32,
-    pub server: ServerId,
-    /// The cluster, once the server has joined one.
-    pub cluster: Option<ClusterId>,
-}
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -144,32 +134,6 @@ pub struct DataDir {
     /// The lock that keeps other processes out of the directory. `None` if the directory could not
     /// be opened.
     lock: Mutex<Option<Box<dyn Lock>>>,
-}
-
-/// The contents of the identity file.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct IdentityFile {
-    #[serde(flatten)]
-    pub(super) identity: Identity,
-    /// The directories of the server's last start, so that a missing one is not mistaken for a new
-    /// one.
-    #[serde(default)]
-    pub(super) dirs: Vec<String>,
-    /// The cluster's default of `--erasure-coding`, kept for a recovery of its masters. Stored from
-    /// format 3 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) codes_by_default: Option<bool>,
-    /// The highest timeline of the masters seen so far. Masters on a lower timeline are ignored.
-    /// Stored from format 3 on.
-    #[serde(default, skip_serializing_if = "Timeline::is_initial")]
-    pub(super) timeline: Timeline,
-}
-
-impl Identity {
-    /// The identity of a server that starts for the first time.
-    pub(super) fn fresh() -> Self {
-        Self { version: FeatureLevel::INITIAL.0, server: ServerId::random(), cluster: None }
-    }
 }
 
 impl DataDir {
@@ -275,6 +239,15 @@ impl DataDir {
     /// is skipped.
     pub(crate) fn store_timeline(&self, timeline: Timeline) -> Result<(), DataDirError> {
         self.update_identity(|file| file.timeline = file.timeline.max(timeline))
+    }
+
+    pub(crate) fn protections(&self) -> Protections {
+        self.identity.lock().protections
+    }
+
+    /// Durably records the protections that all masters have. A failed directory is skipped.
+    pub(crate) fn store_protections(&self, protections: Protections) -> Result<(), DataDirError> {
+        self.update_identity(|file| file.protections = protections)
     }
 
     fn update_identity(&self, update: impl FnOnce(&mut IdentityFile)) -> Result<(), DataDirError> {
@@ -591,6 +564,22 @@ mod tests {
         let dir = open(&[temp[1].path()]).unwrap().remove(0);
         assert_eq!((dir.identity().version, dir.codes_by_default()), (3, Some(true)));
         assert_eq!(dir.timeline().to_string(), "1885650346967040");
+    }
+
+    #[test]
+    fn the_protections_of_format_10_are_read_and_reach_a_new_directory() {
+        let temp = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let stored = include_str!("../../../tests/fixtures/identity-format-10.json");
+        fs::write(temp[0].path().join(IDENTITY_FILE), stored).unwrap();
+        drop(open(&[temp[0].path(), temp[1].path()]).unwrap());
+        let dir = open(&[temp[1].path()]).unwrap().remove(0);
+        let expected = Protections {
+            read_key: true,
+            write_key: false,
+            s3_only: false,
+            trusted_uploads_only: true,
+        };
+        assert_eq!(dir.protections(), expected);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! - `file`: the [`Disk`] and [`VolumeFile`] traits. `real` and [`simulated`] implement them.
 //! - `bad_sectors`: tells a worn disk's errors from others. `zero_filled`: reads past them.
 //! - `direct_writer`: long writes past the page cache. `platform`: what only Linux offers.
-//! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
+//! - `data_dir`, `identity`, `open_dirs`, `names`: directories, their identity, and the names in them.
 //! - `mount_guard`, `presence`: whether paths still name the open directories and files.
 //!   `probe_schedule`: which are checked when.
 //! - `dirty`: the volumes of a directory that have changed.
@@ -19,6 +19,7 @@ mod data_dir;
 mod direct_writer;
 mod dirty;
 mod file;
+mod identity;
 mod json_file;
 pub(crate) mod log_ends;
 mod mount_guard;
@@ -46,7 +47,7 @@ pub(crate) use bad_sectors::{
 };
 pub(crate) use capacity::FileSystems;
 pub(crate) use client_use::ClientUse;
-pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
+pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE};
 pub(crate) use direct_writer::DirectWriter;
 pub(crate) use dirty::DirtyFlag;
 pub use file::{
@@ -55,6 +56,7 @@ pub use file::{
     write_file,
 };
 pub(crate) use file::{begin_reading_only, read_exact_without_search, read_until_error};
+pub use identity::Identity;
 pub(crate) use json_file::JsonFile;
 pub use mount_guard::MountGuard;
 pub use names::VolumeName;

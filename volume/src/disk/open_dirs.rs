@@ -10,15 +10,13 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::{disk::DiskFailure, id::ClusterId};
+use dulse_shared::{disk::DiskFailure, id::ClusterId, protocol::access::Protections};
 
 use super::{
     capacity::FileSystems,
-    data_dir::{
-        DataDir, DataDirError, Identity, IdentityFile, io_error, lock_dir, read_identity,
-        write_identity,
-    },
+    data_dir::{DataDir, DataDirError, io_error, lock_dir, read_identity, write_identity},
     file::{Disk, Lock},
+    identity::{Identity, IdentityFile},
     real::RealDisk,
     space::DirSpace,
 };
@@ -94,7 +92,11 @@ pub(crate) fn open_data_dirs_on(
     let stored = || found.iter().filter_map(FoundDir::identity_file);
     let codes_by_default = stored().filter_map(|file| file.codes_by_default).max();
     let timeline = stored().map(|file| file.timeline).max().unwrap_or_default();
-    let file = IdentityFile { identity, dirs: spellings(&found), codes_by_default, timeline };
+    let protections = stored()
+        .map(|file| file.protections)
+        .fold(Protections::default(), Protections::combined_with);
+    let file =
+        IdentityFile { identity, dirs: spellings(&found), codes_by_default, timeline, protections };
     let mut dirs = Vec::new();
     for dir in found {
         let is_known = !is_first_start && dir.spellings().iter().any(|s| known_dirs.contains(s));

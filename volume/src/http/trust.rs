@@ -11,7 +11,9 @@ use axum::{
 use dulse_shared::{
     net::{
         gateway::Caller,
-        refusals::{OTHER_WAYS_TO_DELETE, UntrustedRequest},
+        refusals::{
+            OTHER_WAYS_TO_DELETE, OTHER_WAYS_TO_UPLOAD, RESTRICTED_UPLOAD, UntrustedRequest,
+        },
         trust::UntrustedClient,
     },
     wire::{Code, Problem, ProblemBody},
@@ -32,19 +34,18 @@ pub(super) fn decide(
     request: &Parts,
 ) -> Result<Option<UntrustedClient>, Problem> {
     let access = &port.settings.masters.access;
-    let checked = access.with_trust(|it| (it.clients.check(request), it.is_needed_for_uploads));
-    let (client, is_needed_for_uploads) = match checked {
-        Some((Ok(()), _)) => return Ok(None),
-        Some((Err(client), is_needed_for_uploads)) => (Some(client), is_needed_for_uploads),
-        None => (None, true),
+    let client = match access.with_trusted(|trusted| trusted.check(request)) {
+        Some(Ok(())) => return Ok(None),
+        Some(Err(client)) => Some(client),
+        None => None,
     };
     let (action, alternative) = if request.method == Method::DELETE {
         ("deleting a file", Some(OTHER_WAYS_TO_DELETE))
     } else if Query::new(request.uri.query()).is_true("cm") {
         // Deleting a manifest deletes whatever it lists.
         ("storing a chunk manifest", None)
-    } else if is_needed_for_uploads {
-        ("with --trusted-uploads-only, adding a file", None)
+    } else if client.is_none() || access.required().trusted_uploads_only {
+        (RESTRICTED_UPLOAD, Some(OTHER_WAYS_TO_UPLOAD))
     } else {
         return Ok(client);
     };

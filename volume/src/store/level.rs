@@ -1,16 +1,19 @@
 //! The feature level that this server enforces. It is stored in every data directory and never
 //! decreases.
 //!
-//! Two other values are stored with it. The cluster's coding default never goes from on to off, so
+//! Three other values are stored with it. The cluster's coding default never goes from on to off, so
 //! masters that have lost it cannot erase it before `dulse cluster recover` has read it. The
-//! masters' timeline only increases.
+//! masters' timeline only increases. Their protections hold after a restart until one of them responds.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU32, Ordering},
 };
 
-use dulse_shared::wire::{FeatureLevel, Timeline};
+use dulse_shared::{
+    protocol::access::Protections,
+    wire::{FeatureLevel, Timeline},
+};
 use parking_lot::Mutex;
 
 use crate::disk::{DataDir, DataDirError};
@@ -23,6 +26,7 @@ pub(crate) struct StoredLevel {
     level: AtomicU32,
     codes_by_default: Mutex<Option<bool>>,
     timeline: Mutex<Timeline>,
+    protections: Mutex<Protections>,
 }
 
 impl StoredLevel {
@@ -31,7 +35,10 @@ impl StoredLevel {
         let level = stored.fold(FeatureLevel::INITIAL.0, u32::max).into();
         let codes_by_default = dirs.iter().filter_map(|dir| dir.codes_by_default()).max().into();
         let timeline = dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default().into();
-        Self { dirs: dirs.to_vec(), level, codes_by_default, timeline }
+        let protections = dirs.iter().map(|dir| dir.protections());
+        let protections =
+            protections.fold(Protections::default(), Protections::combined_with).into();
+        Self { dirs: dirs.to_vec(), level, codes_by_default, timeline, protections }
     }
 
     /// The directories to write to. Stalled ones are skipped as long as another works, and the next
@@ -73,6 +80,19 @@ impl StoredLevel {
         let stored = self.dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default();
         let mut known = self.timeline.lock();
         *known = stored.max(*known);
+        errors
+    }
+
+    pub(crate) fn protections(&self) -> Protections {
+        *self.protections.lock()
+    }
+
+    /// Stores the protections that all masters have, and returns the directories' errors. Blocks on the
+    /// disks. A failure is not retried until the next start.
+    pub(crate) fn store_protections(&self, protections: Protections) -> Vec<DataDirError> {
+        let stored = self.responding().map(|dir| dir.store_protections(protections));
+        let errors = stored.filter_map(Result::err).collect();
+        *self.protections.lock() = protections;
         errors
     }
 

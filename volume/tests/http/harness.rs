@@ -16,11 +16,12 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
         token::TokenKeys,
+        trust::TrustedClients,
     },
     wire::{DiskType, Epoch, FeatureLevel, Incarnation, Member, VolumeConfig, VolumeState},
 };
 use dulse_volume::{
-    Masters, Replicator, Trust,
+    Masters, Replicator,
     config::{DirConfig, DirLimits, ReadMode},
     disk::{Disk, RealDisk, open_data_dirs},
     engine::{
@@ -155,7 +156,7 @@ impl Server {
         let maintenance = Maintenance::new(store.clone(), routine, &clock, &metrics);
         maintenance.spawn(&tasks);
         let masters = Masters::new(vec!["127.0.0.1:1.2".parse().unwrap()]);
-        masters.access.set_trust(Trust::default());
+        masters.access.trust(TrustedClients::default());
         let port = PublicPort::new(HttpSettings {
             store: store.clone(),
             links: Replicator::new(

@@ -206,7 +206,7 @@ pub struct ClusterArgs {
     /// loopback [default: none with an admin token, or with --public-url and no signing key; else owner].
     #[arg(long, value_name = "LIST", env = "DULSE_TRUSTED_CLIENTS", value_delimiter = ',')]
     trusted_clients: Vec<String>,
-    /// Let only trusted clients, and holders of a token, add files by fid; the same on every master.
+    /// Let only trusted clients add files by fid; the same on every master.
     #[arg(
         long,
         value_name = "BOOL",

@@ -110,7 +110,6 @@ pub(crate) async fn receive(
     let access = cluster.access.settings();
     response.orders.trusted_clients = is_leader.then(|| access.trusted_clients.clone());
     response.orders.is_trust_implicit = access.is_trust_implicit;
-    response.orders.trusted_uploads_only = access.trusted_uploads_only;
     response.orders.protections = access.protections;
     response.orders.keep_deleted_secs = access.keep_deleted.as_secs();
     add_volume_orders(cluster, server, is_full, &mut response);

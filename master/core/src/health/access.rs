@@ -47,7 +47,7 @@ pub(super) fn examine(report: &mut Report, cluster: &Cluster) {
     }
 
     for (address, probe) in cluster.masters.others.lock().iter() {
-        let trusted_uploads_only = cluster.access.settings().trusted_uploads_only;
+        let trusted_uploads_only = cluster.access.trusted_uploads_only();
         if (&probe.trusted_clients, probe.trusted_uploads_only) != (trusted, trusted_uploads_only) {
             let sentence = format!(
                 "master {address} has other --trusted-clients or --trusted-uploads-only than this \

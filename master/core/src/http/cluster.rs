@@ -104,7 +104,7 @@ async fn process(State(state): State<HttpState>) -> Json<MasterProbe> {
         process: cluster.masters.own(),
         access: cluster.access.report(cluster.clock.boot()),
         trusted_clients: cluster.access.trusted_clients().clone(),
-        trusted_uploads_only: cluster.access.settings().trusted_uploads_only,
+        trusted_uploads_only: cluster.access.trusted_uploads_only(),
     })
 }
 

@@ -75,9 +75,7 @@ impl HandlerContext {
 
     /// Whether anybody can store a file without a token or a key.
     pub fn is_open(&self) -> bool {
-        !self.needs_tokens()
-            && !self.s3_only
-            && !self.cluster.access.settings().trusted_uploads_only
+        !self.needs_tokens() && !self.s3_only && !self.cluster.access.trusted_uploads_only()
     }
 
     /// Refuses all callers of the fid API but gateways under `--s3-only`.

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, request::Parts};
 use dulse_shared::{
     net::{
         gateway::Caller,
-        refusals::UntrustedRequest,
+        refusals::{OTHER_WAYS_TO_UPLOAD, RESTRICTED_UPLOAD, UntrustedRequest},
         token::bearer_in,
         trust::{TrustedClients, UntrustedClient},
     },
@@ -47,8 +47,8 @@ impl HandlerContext {
     pub(super) fn require_uploader(&self, request: &Parts) -> Result<(), Problem> {
         if self.tokens.write.is_some() {
             self.require_trust(request, "with a write key, adding a file")
-        } else if self.cluster.access.settings().trusted_uploads_only {
-            self.require_trust(request, "with --trusted-uploads-only, adding a file")
+        } else if self.cluster.access.trusted_uploads_only() {
+            self.require_trust_or(request, RESTRICTED_UPLOAD, OTHER_WAYS_TO_UPLOAD)
         } else {
             Ok(())
         }

@@ -23,7 +23,6 @@ pub(crate) struct AccessSettings {
     pub(crate) trusted_clients: TrustedClients,
     /// Whether `trusted_clients` is a default.
     pub(crate) is_trust_implicit: bool,
-    pub(crate) trusted_uploads_only: bool,
     pub(crate) protections: Protections,
     pub(crate) admits_all_local_users: bool,
     pub(crate) keep_deleted: Duration,
@@ -42,6 +41,10 @@ impl AccessBoard {
 
     pub fn trusted_clients(&self) -> &TrustedClients {
         &self.settings().trusted_clients
+    }
+
+    pub(crate) fn trusted_uploads_only(&self) -> bool {
+        self.settings().protections.trusted_uploads_only
     }
 
     pub(crate) fn report(&self, now: BootTime) -> AccessReport {

@@ -200,7 +200,7 @@ fn target<'a>(submission: Submission<'a>, assignment: &'a Assignment) -> Target<
     let now_secs = state.cluster.clock.wall_secs();
     let token = state.tokens.write.as_ref().and_then(|key| key.header(fid, now_secs));
     let place = &assignment.place;
-    let cluster_port = if state.cluster.access.settings().trusted_uploads_only {
+    let cluster_port = if state.cluster.access.trusted_uploads_only() {
         let address = state.cluster.read(|_, topology| {
             topology.server(place.server).map(|server| server.cluster_url.clone())
         });
