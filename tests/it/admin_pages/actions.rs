@@ -20,7 +20,8 @@ use crate::{
 
 fn cluster(volume_servers: usize) -> (Server, Vec<Server>) {
     let (_file, flag) = token_file(TOKEN);
-    let master = Server::builder().role(Role::Master).flag(flag).start();
+    let master = Server::builder().role(Role::Master).flag(flag);
+    let master = master.flag("--trusted-clients=owner").start();
     let servers = (0..volume_servers).map(|_| master.volume_server().start()).collect();
     (master, servers)
 }

@@ -11,7 +11,7 @@ use crate::{
         volume_of,
     },
     harness::Server,
-    http::{Answer, get, send},
+    http::{Answer, PEER, get, send},
     needles::body,
 };
 
@@ -123,10 +123,11 @@ fn scenario_a_file_that_cannot_come_back_leaves_nothing_and_says_what_works() {
     assert_eq!(status(&server, &corrupt), 404);
 
     delete(&server, &reused);
-    let volume = volume_of(&reused);
-    administer(&server, &format!("volume vacuum --volume {volume} --garbage-threshold 0"));
     let other_cookie = format!("{}00000000", &reused[..reused.len() - 8]);
-    assert_eq!(request(&server, Method::PUT, &other_cookie, b"another file").status, 201);
+    // Only a restore replaces a tombstone that has another cookie.
+    let gateway = format!("http://{}/gateway", server.volume_cluster_address());
+    let url = format!("{gateway}/{other_cookie}?restore=missing");
+    assert_eq!(send(Method::PUT, &url, &[PEER], b"another file".to_vec()).status, 201);
     refused(&reused, "now belongs to another file");
     assert_eq!(described(&server, &other_cookie).0, b"another file");
 

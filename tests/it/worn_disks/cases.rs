@@ -355,7 +355,8 @@ fn scenario_a_vacuum_refuses_only_for_a_live_record_without_an_intact_copy() {
         let expected = if volume.lost.is_empty() { Outcome::Done } else { Outcome::Refused };
         assert_eq!(outcome, expected, "{}", volume.label);
         let dat = volume.dat(cluster, WORN);
-        let has_garbage = dat.records.iter().any(|record| !volume.is_live(record));
+        // A vacuum keeps recent tombstones.
+        let has_garbage = dat.records.iter().any(|it| it.data.is_some() && !volume.is_live(it));
         assert_eq!(has_garbage, outcome == Outcome::Refused, "{}", volume.label);
     }
     fixture.verify();
