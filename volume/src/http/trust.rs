@@ -51,6 +51,7 @@ pub(super) fn decide(
     };
     // A mistyped path gets its own error.
     NeedlePath::parse(&needle_path::decode(request.uri.path())?)?;
+    port.settings.store.level().active().require_lowest()?;
     let Some(client) = client else {
         let message = "this server has yet to learn from the leading master who may write; nothing was \
                        changed: try again, and see `dulse status`";

@@ -120,7 +120,7 @@ impl Cluster {
         for words in [&["undelete", erased_fid][..], &["ls", "--deleted"]] {
             let output = self.unpacked.admin(&self.master().master_address(), words);
             assert_eq!(output.status.code(), Some(1), "{output:?}");
-            let message = String::from_utf8_lossy(&output.stderr);
+            let message = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
             assert!(message.contains("has not kept all files"), "{message}");
         }
         eventually("the status names the gap", LIMIT, || {
