@@ -74,16 +74,7 @@ pub fn serving(
     if let Some(tls) = &config.listening.tls {
         cluster.masters.own_tls.get_or_init(|| tls.clone());
     }
-    cluster.access.configure(AccessSettings {
-        trusted_clients: config.trusted_clients,
-        is_trust_implicit: options.is_trust_implicit,
-        protections: Protections {
-            trusted_uploads_only: options.trusted_uploads_only,
-            ..Protections::of(&config.listening.tokens, options.s3_only)
-        },
-        admits_all_local_users: config.listening.admits_all_local_users(),
-        keep_deleted: options.keep_deleted,
-    });
+    cluster.access.configure(access_settings(&config));
     let default_replication = DefaultReplication {
         placement: config.default_replication,
         is_implicit: options.is_replication_implicit,
@@ -130,6 +121,20 @@ pub fn serving(
         forecaster: Forecaster::default(),
         admin_key: options.admin_key,
     })
+}
+
+fn access_settings(config: &MasterConfig) -> AccessSettings {
+    let options = config.options;
+    AccessSettings {
+        trusted_clients: config.trusted_clients.clone(),
+        is_trust_implicit: options.is_trust_implicit,
+        protections: Protections {
+            trusted_uploads_only: options.trusted_uploads_only,
+            ..Protections::of(&config.listening.tokens, options.s3_only)
+        },
+        admits_all_local_users: config.listening.admits_all_local_users(),
+        keep_deleted: options.keep_deleted,
+    }
 }
 
 pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {

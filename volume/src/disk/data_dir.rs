@@ -219,8 +219,9 @@ impl DataDir {
         self.update_identity(|file| file.identity.version = file.identity.version.max(level.0))
     }
 
-    pub(crate) fn codes_by_default(&self) -> Option<bool> {
-        self.identity.lock().codes_by_default
+    /// The directory's identity, with the settings that are stored beside it.
+    pub(crate) fn identity_file(&self) -> IdentityFile {
+        self.identity.lock().clone()
     }
 
     /// Durably records the cluster's default of `--erasure-coding`, which never changes from true
@@ -231,18 +232,10 @@ impl DataDir {
         })
     }
 
-    pub(crate) fn timeline(&self) -> Timeline {
-        self.identity.lock().timeline
-    }
-
     /// Durably records the masters' timeline, unless a higher one is recorded. A failed directory
     /// is skipped.
     pub(crate) fn store_timeline(&self, timeline: Timeline) -> Result<(), DataDirError> {
         self.update_identity(|file| file.timeline = file.timeline.max(timeline))
-    }
-
-    pub(crate) fn protections(&self) -> Protections {
-        self.identity.lock().protections
     }
 
     /// Durably records the protections that all masters have. A failed directory is skipped.
@@ -562,8 +555,8 @@ mod tests {
         dirs[1].store_timeline(Timeline::default()).unwrap();
         drop(dirs);
         let dir = open(&[temp[1].path()]).unwrap().remove(0);
-        assert_eq!((dir.identity().version, dir.codes_by_default()), (3, Some(true)));
-        assert_eq!(dir.timeline().to_string(), "1885650346967040");
+        assert_eq!((dir.identity().version, dir.identity_file().codes_by_default), (3, Some(true)));
+        assert_eq!(dir.identity_file().timeline.to_string(), "1885650346967040");
     }
 
     #[test]
@@ -579,7 +572,7 @@ mod tests {
             s3_only: false,
             trusted_uploads_only: true,
         };
-        assert_eq!(dir.protections(), expected);
+        assert_eq!(dir.identity_file().protections, expected);
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub struct Identity {
 
 /// The contents of the identity file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct IdentityFile {
+pub(crate) struct IdentityFile {
     #[serde(flatten)]
     pub(super) identity: Identity,
     /// The directories of the server's last start, so that a missing one is not mistaken for a new
@@ -30,14 +30,14 @@ pub(super) struct IdentityFile {
     /// The cluster's default of `--erasure-coding`, kept for a recovery of its masters. Stored from
     /// format 3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) codes_by_default: Option<bool>,
+    pub(crate) codes_by_default: Option<bool>,
     /// The highest timeline of the masters seen so far. Masters on a lower timeline are ignored.
     /// Stored from format 3 on.
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
-    pub(super) timeline: Timeline,
+    pub(crate) timeline: Timeline,
     /// The protections that all masters had, for a start without them. Stored from format 10 on.
     #[serde(default, skip_serializing_if = "Protections::is_empty")]
-    pub(super) protections: Protections,
+    pub(crate) protections: Protections,
 }
 
 impl Identity {

@@ -33,9 +33,11 @@ impl StoredLevel {
     pub(super) fn of(dirs: &[Arc<DataDir>]) -> Self {
         let stored = dirs.iter().map(|dir| dir.identity().version);
         let level = stored.fold(FeatureLevel::INITIAL.0, u32::max).into();
-        let codes_by_default = dirs.iter().filter_map(|dir| dir.codes_by_default()).max().into();
-        let timeline = dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default().into();
-        let protections = dirs.iter().map(|dir| dir.protections());
+        let codes_by_default =
+            dirs.iter().filter_map(|dir| dir.identity_file().codes_by_default).max().into();
+        let timeline =
+            dirs.iter().map(|dir| dir.identity_file().timeline).max().unwrap_or_default().into();
+        let protections = dirs.iter().map(|dir| dir.identity_file().protections);
         let protections =
             protections.fold(Protections::default(), Protections::combined_with).into();
         Self { dirs: dirs.to_vec(), level, codes_by_default, timeline, protections }
@@ -77,7 +79,8 @@ impl StoredLevel {
     pub(crate) fn store_timeline(&self, timeline: Timeline) -> Vec<DataDirError> {
         let errors =
             self.responding().filter_map(|dir| dir.store_timeline(timeline).err()).collect();
-        let stored = self.dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default();
+        let stored =
+            self.dirs.iter().map(|dir| dir.identity_file().timeline).max().unwrap_or_default();
         let mut known = self.timeline.lock();
         *known = stored.max(*known);
         errors
