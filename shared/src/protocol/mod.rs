@@ -8,6 +8,8 @@ pub mod access;
 pub mod awaited_job;
 pub mod body_custody;
 pub mod call;
+pub mod chunk_mark;
+pub mod clock_report;
 pub mod coding_poll;
 pub mod corruption;
 pub mod dedicated_runtime;

@@ -27,7 +27,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
     },
-    protocol::disk_progress::DiskProgress,
+    protocol::{chunk_mark::UploadId, disk_progress::DiskProgress},
     wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
 };
 use futures_util::StreamExt;
@@ -215,6 +215,7 @@ pub struct Target<'a> {
     pub fid: Fid,
     /// The file's modification time, in seconds since 1970, exactly as the client sent it.
     pub stamp: Option<&'a str>,
+    pub chunk_of: Option<UploadId>,
     /// The whole query string of the client's request.
     pub query: &'a str,
     pub headers: &'a HeaderMap,
@@ -229,9 +230,15 @@ impl Target<'_> {
     /// Builds the upload request to the volume server. `length` is the length of a streamed body,
     /// if the client gave it.
     fn request(&self, body: Body, length: Option<u64>) -> axum::http::Result<Request<Body>> {
-        let Self { fid, stamp, query: client_query, headers, token, .. } = self;
+        let Self { fid, stamp, chunk_of, query: client_query, headers, token, .. } = self;
         let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
-        let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
+        let mut parameters = Vec::from_iter(stamp.map(|stamp| format!("ts={}", encoded(stamp))));
+        parameters.extend(chunk_of.map(UploadId::parameter));
+        let query = if parameters.is_empty() {
+            String::new()
+        } else {
+            format!("?{}", parameters.join("&"))
+        };
         let prefix = if self.cluster_port.is_some() { TRUSTED_PREFIX } else { "" };
         let mut request = Request::post(format!("{prefix}/{fid}{query}"))
             .header(SUBMIT_QUERY, client_query.as_bytes());
@@ -334,6 +341,7 @@ mod tests {
             place: &place,
             fid,
             stamp: None,
+            chunk_of: None,
             query: "",
             headers: &headers,
             token: None,

@@ -5,11 +5,13 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use dulse_shared::{
     backoff::doubled,
-    id::{Fid, VolumeId},
+    id::VolumeId,
     net::gateway::Caller,
+    protocol::chunk_mark::UploadId,
     wire::{Code, Problem, UploadResponse},
 };
 
+use super::leftovers::Leftovers;
 use crate::{
     assign::{AssignRequest, Assignment, has_detour},
     cluster::deaths::member_dies,
@@ -41,6 +43,8 @@ pub(super) struct Submission<'a> {
     pub(super) query: &'a str,
     /// The parameter `ts`.
     pub(super) stamp: Option<&'a str>,
+    /// The large upload of which this is one chunk.
+    pub(super) chunk_of: Option<UploadId>,
 }
 
 /// The failed attempts of one upload.
@@ -92,21 +96,19 @@ impl Failures {
     }
 }
 
-/// Sends an upload to one volume after another until one stores it. The client never learns the fid
-/// of a failed attempt, so it does no harm if that write took effect.
-///
-/// `note` is called with each fid before it is written.
+/// Sends an upload to one volume after another until one stores it. `leftovers` gets the fid of every
+/// attempt that may have stored a needle, including the last.
 pub(super) async fn send_to_any(
     submission: Submission<'_>,
     upload: &mut Upload<'_>,
-    note: impl Fn(Fid),
+    leftovers: &Leftovers<'_>,
 ) -> Result<(Assignment, UploadResponse), Problem> {
     let Submission { state, wanted, .. } = submission;
     let mut failures = Failures::default();
     let mut assignment = assign(state, wanted, &[]).await?;
     loop {
         let volume = assignment.fid.volume;
-        note(assignment.fid);
+        leftovers.note(assignment.fid);
         let target = target(submission, &assignment);
         let can_rewind = upload.rewind_test();
         let detour = async {
@@ -126,6 +128,9 @@ pub(super) async fn send_to_any(
             Ok(stored) => return Ok((assignment, stored)),
             Err(problem) => problem,
         };
+        if problem.code != Code::WriteUnknown {
+            leftovers.forget(assignment.fid);
+        }
         if !failures.allow_retry_after(&problem) {
             return Err(problem);
         }
@@ -195,7 +200,7 @@ fn is_volume_at_fault(problem: &Problem) -> bool {
 }
 
 fn target<'a>(submission: Submission<'a>, assignment: &'a Assignment) -> Target<'a> {
-    let Submission { state, headers, query, stamp, .. } = submission;
+    let Submission { state, headers, query, stamp, chunk_of, .. } = submission;
     let fid = assignment.fid;
     let now_secs = state.cluster.clock.wall_secs();
     let token = state.tokens.write.as_ref().and_then(|key| key.header(fid, now_secs));
@@ -208,5 +213,5 @@ fn target<'a>(submission: Submission<'a>, assignment: &'a Assignment) -> Target<
     } else {
         None
     };
-    Target { place, fid, stamp, query, headers, token, cluster_port }
+    Target { place, fid, stamp, chunk_of, query, headers, token, cluster_port }
 }

@@ -8,8 +8,10 @@ use std::future::pending;
 use axum::http::{HeaderMap, HeaderValue, header, request::Parts};
 use bytes::Bytes;
 use dulse_shared::{
-    form::{FileInfo, OCTET_STREAM, disposition},
+    form::{FileInfo, OCTET_STREAM, boundary, disposition},
     net::incoming::{Incoming, max_body_bytes, piped, too_large},
+    protocol::chunk_mark::UploadId,
+    size::ByteSize,
     wire::{Chunk, ChunkList, Code, Problem, UploadResponse},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -23,6 +25,7 @@ use super::{
 use crate::{
     assign::{AssignRequest, Assignment},
     http::{client_body::ClientBody, fid_writes, params::bad_request},
+    topology::free_shares,
 };
 
 /// A chunk is an eighth of the largest needle, which makes 32 MiB.
@@ -46,6 +49,7 @@ pub(super) async fn store(
     if body.announced_length().is_some_and(|length| length > max_body_bytes(max_file_bytes)) {
         return Err(exceeds(max_file_bytes));
     }
+    body.announced_length().map_or(Ok(()), |length| require_space(submission, length))?;
     let mut file = FileStream::open(request, body.last_pass().boxed(), max_file_bytes).await?;
     if file.info.is_gzipped {
         return Err(too_large(state.max_needle_bytes));
@@ -55,7 +59,8 @@ pub(super) async fn store(
     let mut headers = custom_metadata(submission.headers);
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(OCTET_STREAM));
     let wanted = &AssignRequest { data_bytes: chunk_bytes, ..submission.wanted.clone() };
-    let of_chunk = Submission { wanted, headers: &headers, ..submission };
+    let chunk_of = Some(UploadId::random());
+    let of_chunk = Submission { wanted, headers: &headers, chunk_of, ..submission };
     let leftovers = Leftovers::new(state);
     let (sender, mut receiver) = mpsc::channel(1);
     let stored = stream::poll_fn(|context| receiver.poll_recv(context))
@@ -68,6 +73,32 @@ pub(super) async fn store(
     let (assignment, stored) = store_manifest(submission, &list, &file.info, &leftovers).await?;
     leftovers.keep(list.chunks.iter().flatten().map(|chunk| chunk.fid).chain([assignment.fid]));
     Ok((assignment, UploadResponse { size: list.size, ..stored }))
+}
+
+/// Fails if the replicas of a file cannot fit, so that it does not fill the disks in vain and purge their
+/// trash. Too few servers get the error of the first chunk.
+fn require_space(
+    Submission { state, wanted, .. }: Submission<'_>,
+    length: u64,
+) -> Result<(), Problem> {
+    let copies = wanted.key.placement.copies() as u64;
+    let (servers, fitting_bytes) = state.cluster.read(|replicated, topology| {
+        let shares = free_shares(topology.alive(), None);
+        let is_known = !state.cluster.awaits_members(replicated, topology);
+        // A server takes at most one replica of each chunk.
+        let fitting = shares.iter().map(|(_, bytes)| length.min(*bytes)).sum::<u64>() / copies;
+        (if is_known { shares.len() as u64 } else { 0 }, fitting)
+    });
+    if servers < copies || fitting_bytes >= length {
+        return Ok(());
+    }
+    let message = format!(
+        "the upload has {}, and the cluster has space for at most {}; nothing was stored: delete files or \
+         add a disk",
+        ByteSize(length),
+        ByteSize(fitting_bytes)
+    );
+    Err(Problem::new(Code::VolumeFull, message))
 }
 
 /// Cuts the file into chunks, and passes on each as it arrives. If a receiver has gone, its own error
@@ -112,8 +143,7 @@ async fn store_chunk(
     let incoming = Incoming::new(&no_headers, piped(pieces));
     let mut body = ClientBody::new(&no_headers, incoming, state.max_needle_bytes);
     let mut upload = state.relay.receive(&mut body).await?;
-    let (assignment, stored) =
-        send_to_any(submission, &mut upload, |fid| leftovers.note(fid)).await?;
+    let (assignment, stored) = send_to_any(submission, &mut upload, leftovers).await?;
     Ok(Chunk { fid: assignment.fid, offset: 0, size: stored.size })
 }
 
@@ -141,6 +171,10 @@ async fn store_manifest(
     if !info.mime.is_empty() {
         let mime = HeaderValue::from_maybe_shared(info.mime.clone());
         headers.insert(header::CONTENT_TYPE, mime.map_err(|error| bad_request(error.to_string()))?);
+    }
+    // A PUT cannot have the type of a form, and the manifest itself has the file's type.
+    if boundary(&headers).is_some() {
+        headers.remove(header::CONTENT_TYPE);
     }
     if !info.name.is_empty() {
         let named = HeaderValue::try_from(disposition("attachment", &info.name));

@@ -7,6 +7,7 @@ use axum::{
 };
 use dulse_shared::{
     net::{gateway::Caller, incoming::Incoming},
+    protocol::chunk_mark,
     size::ByteSize,
     wire::{Code, Problem, SubmitResponse, UploadResponse},
 };
@@ -14,6 +15,7 @@ use dulse_shared::{
 use super::{
     attempts::{Submission, send_to_any},
     chunked,
+    leftovers::Leftovers,
 };
 use crate::{
     assign::{AssignRequest, Assignment},
@@ -58,6 +60,11 @@ async fn assign_and_send(
              and upload the manifest to it",
         ));
     }
+    if params.value(chunk_mark::PARAMETER).is_some() {
+        return Err(bad_request(
+            "/submit stores whole files (chunkOf): upload a chunk to a fid from /dir/assign",
+        ));
+    }
     let wanted = params.assign_request(state)?;
     require_known_servers(state, &params)?;
     let submission = Submission {
@@ -66,6 +73,7 @@ async fn assign_and_send(
         headers: &head.headers,
         query: head.uri.query().unwrap_or_default(),
         stamp: params.value("ts"),
+        chunk_of: None,
     };
     let (assignment, stored) = store(submission, head, body).await?;
     json(StatusCode::CREATED, &params, &response_body(&assignment, head, stored))
@@ -104,7 +112,9 @@ async fn store_whole(
     let can_balance = upload.length().is_some() && wanted.location.is_none();
     let local_server = if can_balance { state.relay.local_url() } else { None };
     let wanted = &AssignRequest { data_bytes, local_server, ..wanted.clone() };
-    send_to_any(Submission { wanted, ..submission }, &mut upload, |_| {}).await
+    let leftovers = Leftovers::new(state);
+    let stored = send_to_any(Submission { wanted, ..submission }, &mut upload, &leftovers).await;
+    stored.inspect(|(assignment, _)| leftovers.forget(assignment.fid))
 }
 
 fn too_large_without_copy(max_needle_bytes: u64) -> Problem {

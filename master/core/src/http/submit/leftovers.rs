@@ -1,4 +1,5 @@
-//! Deletes the needles that a chunked upload has written in vain.
+//! Deletes the needles that an upload has written in vain: those of its failed attempts, and all if it
+//! fails.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -27,6 +28,11 @@ impl<'a> Leftovers<'a> {
 
     pub(super) fn note(&self, fid: Fid) {
         self.fids.lock().push(fid);
+    }
+
+    /// Forgets the fid of an attempt that is the client's file, or has certainly stored nothing.
+    pub(super) fn forget(&self, fid: Fid) {
+        self.fids.lock().retain(|noted| *noted != fid);
     }
 
     /// Keeps the needles of the stored file.
@@ -74,7 +80,7 @@ async fn delete_all(state: HttpState, mut fids: Vec<Fid>) {
         };
         if !tries_again {
             let count = fids.len();
-            return tracing::warn!("{count} unused needles of a large upload remain: {problem}");
+            return tracing::warn!("{count} unused needles of an upload remain: {problem}");
         }
     }
 }
