@@ -74,6 +74,27 @@ pub enum ClientError {
         /// The CRC-32C at the receiver.
         arrived: u32,
     },
+    /// A request cannot be carried out as it is.
+    #[error("{0}")]
+    Invalid(String),
+    /// A listing or a search has not seen everything.
+    #[error("{consequence}: {}", causes.join("; "))]
+    Incomplete {
+        /// What follows for the caller.
+        consequence: &'static str,
+        /// What could not be seen, and why.
+        causes: Vec<String>,
+    },
+    /// The files of an undelete do not all fit on a server.
+    #[error(
+        "{0} has too little space for all these files, so nothing was restored: free space on its disk. \
+         --incomplete restores those that fit, but a vacuum may then drop the others"
+    )]
+    NoSpace(String),
+    /// An erase would purge these entries of the trash, which may be the last copy of files that nobody
+    /// has deleted one by one.
+    #[error("the trash has deleted volumes or torn tails, so nothing was erased: {}", .0.join(", "))]
+    Unconfirmed(Vec<String>),
     /// The source of an upload cannot be read.
     #[error("cannot read {name}: {source}")]
     Source {
@@ -121,10 +142,15 @@ impl ClientError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotFound(_) => ErrorKind::NotFound,
-            Self::MasterAddress(_) | Self::NoMasters | Self::OverLimit { .. } => {
-                ErrorKind::InvalidInput
+            Self::MasterAddress(_)
+            | Self::NoMasters
+            | Self::OverLimit { .. }
+            | Self::Invalid(_)
+            | Self::Unconfirmed(_) => ErrorKind::InvalidInput,
+            Self::NoMasterAnswers { .. } | Self::Interrupted { .. } | Self::Incomplete { .. } => {
+                ErrorKind::Unavailable
             }
-            Self::NoMasterAnswers { .. } | Self::Interrupted { .. } => ErrorKind::Unavailable,
+            Self::NoSpace(_) => ErrorKind::StorageFull,
             Self::Damaged { .. } => ErrorKind::Corrupt,
             Self::Source { .. } | Self::Sink { .. } => ErrorKind::Io,
             Self::Peer(PeerError::Unreachable { source, .. }) => match source {
@@ -163,6 +189,35 @@ impl ClientError {
             // the right secret.
             Self::Peer(_) | Self::NoMasterAnswers { .. } | Self::Damaged { .. } => true,
             _ => false,
+        }
+    }
+
+    /// Whether a write that has failed this way may have taken effect.
+    pub(crate) fn has_unknown_outcome(&self) -> bool {
+        match self {
+            Self::Peer(PeerError::Unreachable { source, .. }) => !source.is_connect(),
+            error => error.code() == Some(Code::WriteUnknown),
+        }
+    }
+
+    /// Whether an upload that has failed this way may have stored a needle. A proxy's error has no code.
+    pub(crate) fn may_have_written(&self) -> bool {
+        self.has_unknown_outcome()
+            || matches!(
+                self,
+                Self::Damaged { .. }
+                    | Self::Peer(
+                        PeerError::Unreadable { .. }
+                            | PeerError::Refused { status: 500.., code: None, .. }
+                    )
+            )
+    }
+
+    /// The error of a temporary file.
+    pub(crate) fn of_scratch(source: io::Error) -> Self {
+        Self::Sink {
+            name: format!("a temporary file in {}", std::env::temp_dir().display()),
+            source,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The client library: assign, upload, read, delete and look up.
+//! The client library: assign, upload, read, delete and look up, and list, undelete and erase.
 //!
 //! A [`Client`] needs only the addresses of masters. It asks them to assign fids and locate
 //! volumes, caches the locations, and transfers data directly to and from volume servers. Every
@@ -17,9 +17,15 @@
 //! ```
 
 pub mod admin;
+pub mod erase;
 pub mod error;
+pub mod event;
+pub mod fid_list;
 pub mod files;
+pub mod listing;
 pub mod retry;
+mod time_range;
+pub mod undelete;
 
 pub use bytes::Bytes;
 pub use dulse_shared::{
@@ -34,7 +40,9 @@ pub use crate::{
         copies_work::Comparison,
         volume_work::{VolumeWork, Work, WorkProgress, WorkingServer},
     },
+    erase::{EraseOptions, Erased},
     error::{ClientError, ErrorKind},
+    event::{Event, Observer, Outcome},
     files::{
         client::{AssignOptions, Client},
         download::Download,
@@ -44,4 +52,6 @@ pub use crate::{
         timeouts::Timeouts,
         upload::{Stored, UploadOptions},
     },
+    listing::{CompareOptions, Difference, ListOptions, ListedFile, Listing},
+    undelete::{DeletedListing, UndeleteOptions, Undeleted},
 };

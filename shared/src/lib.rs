@@ -33,6 +33,7 @@ pub mod shell;
 pub mod size;
 pub mod terminal;
 pub mod text_file;
+pub mod timestamp;
 pub mod traffic;
 pub mod version;
 pub mod wire;

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 
 use crate::{
     golden_expiring::volume_config,
-    harness::eventually,
+    harness::{dulse, eventually, run},
     http::{attempt, get, runtime, send},
     needles::body,
 };
@@ -232,6 +232,27 @@ fn run_history(seed: u64) {
 #[ignore = "scenario"]
 fn scenario_acknowledged_files_read_whole_and_broken_uploads_leave_no_chunks() {
     (0..2).for_each(run_history);
+}
+
+#[test]
+fn the_chunks_of_an_upload_that_broke_off_never_return_as_files() {
+    let cluster = Cluster::start(1, "000");
+    let request = request(&mut StdRng::seed_from_u64(1), &body(1, 2 * NEEDLE_BYTES), true);
+    let mut connection = TcpStream::connect(cluster.master.public_address()).unwrap();
+    connection.write_all(&request[..5 * CHUNK_BYTES / 2 + 500]).unwrap();
+    cluster.await_needles(2);
+    let master =
+        format!("{}.{}", cluster.master.public_address(), cluster.master.cluster_address().port());
+    let printed = |words: &[&str]| {
+        let output = run(dulse().args(words).args(["--master", &master]));
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert_eq!(printed(&["ls"]), "");
+    drop(connection);
+    cluster.await_needles(0);
+    assert_eq!(printed(&["ls", "--deleted"]), "");
+    assert!(printed(&["undelete", "--since=1h"]).starts_with("0 restored"));
 }
 
 #[test]

@@ -35,16 +35,23 @@ impl Site {
     }
 
     /// Compares with a list that was made at `time`. Only older files can be orphans.
-    fn compare(&self, list: &str, time: SystemTime) -> Output {
+    pub(crate) fn compare(&self, list: &str, time: SystemTime) -> Output {
+        self.compare_with(&[], list, time)
+    }
+
+    fn compare_with(&self, flags: &[&str], list: &str, time: SystemTime) -> Output {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, list).unwrap();
         file.as_file().set_modified(time).unwrap();
-        self.command(&["ls", "--older-than=0s", "--compare", file.path().to_str().unwrap()])
+        self.command(
+            &[&["ls", "--older-than=0s", "--compare", file.path().to_str().unwrap()], flags]
+                .concat(),
+        )
     }
 }
 
 /// The fids of the output's lines that begin with `state`.
-fn fids_in(output: &Output, state: &str) -> BTreeSet<String> {
+pub(crate) fn fids_in(output: &Output, state: &str) -> BTreeSet<String> {
     let lines = str::from_utf8(&output.stdout).unwrap().lines();
     let rests = lines.filter_map(|line| line.strip_prefix(state)?.strip_prefix('\t'));
     rests.map(|rest| rest.split('\t').next().unwrap().to_owned()).collect()
@@ -135,6 +142,38 @@ fn an_orphan_is_old_unlisted_and_needed_by_no_other_file() {
     assert_refused(&format!("{kept}\n99,01637037d6\n"), "volume 99 does not exist");
     damage(&server, b"the-last-manifest");
     assert_refused(&list, "1 record cannot be read");
+}
+
+#[test]
+fn a_comparison_keeps_to_its_collection_and_warns_of_a_list_that_may_be_outdated() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let [kept, invoice] =
+        ["site", "invoices"].map(|collection| site.store(collection, "", b"kept"));
+    site.store("invoices", "", b"lone");
+    site.store("other", "cm=true", &site.store_chunks("site", &body(1, 250)).0);
+    let (_, leftovers) = site.store_chunks_with("site", "chunkOf=00c0ffee12345678", &body(2, 50));
+    assert!(site.expect(0, "ls").contains("left out 1 leftover chunk"));
+    assert!(!site.list(&[]).contains_key(&leftovers[0]));
+
+    let list = format!("{kept}\n{invoice}\n");
+    let output = site.compare_with(&["--collection=site"], &list, now());
+    assert_eq!(fids_in(&output, "orphan"), leftovers.into_iter().collect(), "{output:?}");
+    assert!(output.status.success() && stderr(&output).contains("outdated copy"), "{output:?}");
+    let output = site.compare_with(&["--collection=other"], &list, now());
+    assert!(output.stdout.is_empty() && stderr(&output).contains("has no file of"), "{output:?}");
+    let output = site.compare(&format!("fid;thumbnail\n{kept};{invoice}\n"), now());
+    assert!(output.stdout.is_empty() && stderr(&output).contains(&invoice), "{output:?}");
+}
+
+#[test]
+fn a_needle_that_is_known_to_be_corrupt_makes_the_listing_incomplete() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    site.store("", "", b"the-only-file");
+    damage(&server, b"the-only-file");
+    site.expect(1, "volume scrub");
+    assert!(site.expect(1, "ls").contains("1 record cannot be read"));
 }
 
 struct History {

@@ -6,10 +6,16 @@ mod first;
 pub(crate) mod links;
 mod ranges;
 mod streams;
+mod undelete;
 
-use std::{io, net::TcpListener, time::Duration};
+use std::{
+    io,
+    net::TcpListener,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use dulse_client::{Client, ErrorKind, Fid, NeedleInfo, Source, Timeouts, UploadOptions};
+use dulse_shared::clock::Clock;
 use futures_util::{FutureExt, TryStreamExt, stream};
 use reqwest::Method;
 use serde_json::json;
@@ -51,6 +57,7 @@ fn the_examples_of_the_readme_work() {
         include_str!("rust_client/ranges.rs"),
         include_str!("rust_client/links.rs"),
         include_str!("rust_client/streams.rs"),
+        include_str!("rust_client/undelete.rs"),
         include_str!("rust_client/errors.rs"),
     ];
     assert_eq!(blocks.collect::<Vec<_>>(), files.map(|file| file.split_once("\n\n").unwrap().1));
@@ -67,6 +74,13 @@ fn the_examples_of_the_readme_work() {
         assert!(errors::exists(&client, fid).await.unwrap());
         client.delete(fid).await.unwrap();
         assert!(!errors::exists(&client, fid).await.unwrap());
+
+        // `boxed` compiles only if the futures are `Send`.
+        assert_eq!(undelete::all_fids(&client).boxed().await.unwrap(), [copy]);
+        let now = UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns());
+        assert!(undelete::undo_last_hour(&client, now).boxed().await.unwrap().contains(&fid));
+        assert_eq!(read(&client, fid).await, b"hello, world");
+        assert_eq!(client.erase(&Default::default()).boxed().await.unwrap().remains, [""; 0]);
     });
 }
 

@@ -6,6 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::{
+    golden_expiring::Store,
     harness::{Server, dulse, eventually, run},
     http::{Answer, attempt, get},
 };
@@ -28,6 +29,14 @@ impl Site {
         }
     }
 
+    pub(crate) fn in_process(store: &Store) -> Self {
+        Self {
+            master: store.master_address(),
+            master_url: store.master_url(),
+            volume_url: store.volume_url(),
+        }
+    }
+
     pub(crate) fn try_put(&self, target: &str, content: &[u8]) -> Option<()> {
         let url = format!("{}/{target}", self.volume_url);
         let stored = attempt(Method::PUT, &url, &[], content.to_vec()).ok()?;
@@ -45,8 +54,18 @@ impl Site {
 
     /// Stores the chunks of `content`, and returns their manifest and their fids.
     pub(crate) fn store_chunks(&self, collection: &str, content: &[u8]) -> (Vec<u8>, Vec<String>) {
+        self.store_chunks_with(collection, "", content)
+    }
+
+    /// Like [`Self::store_chunks`], with a `query` for the upload of each chunk.
+    pub(crate) fn store_chunks_with(
+        &self,
+        collection: &str,
+        query: &str,
+        content: &[u8],
+    ) -> (Vec<u8>, Vec<String>) {
         let fids: Vec<_> =
-            content.chunks(100).map(|chunk| self.store(collection, "", chunk)).collect();
+            content.chunks(100).map(|chunk| self.store(collection, query, chunk)).collect();
         let chunk = |(fid, chunk): (&String, &[u8])| json!({ "fid": fid, "size": chunk.len() });
         let chunks: Vec<_> = fids.iter().zip(content.chunks(100)).map(chunk).collect();
         (json!({ "name": "film.mp4", "chunks": chunks }).to_string().into(), fids)

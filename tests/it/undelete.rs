@@ -1,8 +1,11 @@
 //! `dulse undelete` brings deleted files back, and `dulse volume vacuum --erase` makes that impossible.
 
+mod clocks;
 mod coded;
 mod commands;
+mod drains;
 mod erase;
+mod large_files;
 
 use std::{fs, path::Path, thread, time::Duration};
 

@@ -43,6 +43,7 @@ use crate::{
         masters::Masters,
         report_context::{Introduction, ReportContext},
         report_numbers::ReportNumbers,
+        saved_copies::SavedFileCopier,
         tokens::TokenKeeper,
     },
     coding::{self, CodingService},
@@ -182,13 +183,12 @@ impl VolumeServer {
         let requests = RequestMetrics::register(&metrics, "volume");
         tasks.spawn_loop("server directory", port.clone().follow_directory());
         let gateway_port = server.gateway_port.insert(port.for_gateways()).clone();
-        let port = server.routes.insert(port.with_access(config.options));
+        let port = server.routes.insert(port.with_access(config.options)).clone();
         server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
-        let routes = erase_routes(server.store.clone(), coding.clone(), maintenance.clone())
-            .merge(cluster_routes(replicator, maintenance, server.masters.clone(), run));
-        let routes = routes.merge(coding::routes(coding)).merge(fid_routes(gateway_port, port));
+        let routes = admin_routes(&server, replicator, coding, maintenance, tasks);
+        let routes = routes.merge(fid_routes(gateway_port, &port));
         cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
     }
@@ -374,6 +374,7 @@ async fn open_store(
     });
     let store = opened.await??;
     store.shared().retention.assume(DEFAULT_KEEP_DELETED);
+    store.shared().retention.follow_level(store.level().active());
     store.shared().tombstones.follow_level(store.level().active());
     Ok((store, jobs))
 }
@@ -383,6 +384,22 @@ fn masters_of(config: &VolumeServerConfig, store: &Store) -> Masters {
     let access =
         ClientAccess::new(own, store.level().protections(), config.options.distrusts_owner);
     Masters::new(config.masters.clone()).with_access(access)
+}
+
+/// The routes of the cluster port for masters, other servers and commands.
+fn admin_routes(
+    server: &VolumeServer,
+    replicator: Replicator,
+    coding: CodingService,
+    maintenance: Maintenance,
+    tasks: &Tasks,
+) -> axum::Router {
+    let store = &server.store;
+    let copier = SavedFileCopier::new(store.clone(), replicator.peers.clone(), tasks.clone());
+    erase_routes(store.clone(), coding.clone(), maintenance.clone(), copier.clone())
+        .merge(copier.routes())
+        .merge(cluster_routes(replicator, maintenance, server.masters.clone(), server.incarnation))
+        .merge(coding::routes(coding))
 }
 
 /// The fid API of the cluster port, for gateways and for trusted clients.

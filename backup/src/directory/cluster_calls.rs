@@ -5,9 +5,8 @@ use std::time::Duration;
 use dulse_client::{error::ClientError, files::client::Client};
 use dulse_shared::{
     id::VolumeId,
-    net::peer::PeerError,
     wire::{
-        ClusterIntent, Inventory, NextIds, Problem, RestoreTarget, RestoreVolume, RestoredSetting,
+        ClusterIntent, NextIds, RestoreTarget, RestoreVolume, RestoredSetting,
         mirror::MirrorReport, route,
     },
 };
@@ -15,21 +14,6 @@ use dulse_shared::{
 /// The timeout of one call, in which the leader commits a command, or a volume server reads a file
 /// for each of its volumes.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
-
-/// Fetches the cluster's settings and volumes. Fails if its feature level is too low for this version.
-pub async fn inventory(client: &Client) -> Result<Inventory, ClientError> {
-    let route = route::INVENTORY;
-    let listed: Inventory = client.post_to_the_leader(route, &(), CALL_LIMIT).await?;
-    listed.settings.feature_level.require_lowest().map_err(|Problem { code, message }| {
-        PeerError::Refused {
-            url: route.to_owned(),
-            status: code.status(),
-            code: Some(code),
-            message,
-        }
-    })?;
-    Ok(listed)
-}
 
 /// Fetches the operator decisions that a restore must reproduce. `retained` lists the volumes that
 /// only the backup still has.

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use dulse_shared::timestamp::time_of;
 use serde::{Deserialize, Serialize};
-use time::{UtcDateTime, format_description::well_known::Rfc3339};
+use time::UtcDateTime;
 
 /// The number of most recent generations that an incomplete run keeps. Older incomplete ones may
 /// expire, so that a failing mirror cannot add generations without limit.
@@ -81,17 +82,6 @@ impl fmt::Display for GenerationState {
             Self::Damaged => "damaged",
         })
     }
-}
-
-/// Converts a time to whole seconds. One after the year 9999 becomes the start of 1970.
-fn time_of(wall_ms: u64) -> UtcDateTime {
-    let secs = (wall_ms / 1_000).cast_signed();
-    UtcDateTime::from_unix_timestamp(secs).unwrap_or(UtcDateTime::UNIX_EPOCH)
-}
-
-/// Formats a time in RFC 3339, to the second, as `--at` accepts it.
-pub fn time_text(wall_ms: u64) -> String {
-    time_of(wall_ms).format(&Rfc3339).unwrap_or_default()
 }
 
 impl GenerationInfo {

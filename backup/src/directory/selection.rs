@@ -2,10 +2,11 @@
 
 use std::{io, path::Path, str::FromStr};
 
-use dulse_shared::shell::ShellCommand;
-use time::{Date, Month, OffsetDateTime, format_description::well_known::Rfc3339};
+use dulse_shared::{shell::ShellCommand, timestamp::Timestamp};
 
 use super::retention::GenerationInfo;
+
+const LAST_SECOND_OF_DAY: i64 = 24 * 3_600 - 1;
 
 /// Selects one generation of a backup directory, by number or by time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,25 +21,17 @@ impl FromStr for At {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Ok(number) = text.parse() {
-            Ok(Self::Number(number))
-        } else if let Ok(time) = OffsetDateTime::parse(text, &Rfc3339) {
-            Ok(Self::Time(time.unix_timestamp()))
-        } else if let Some(secs) = end_of_day(text) {
-            Ok(Self::Time(secs))
-        } else {
-            Err("expected a generation's number, a date such as 2026-12-31, or a time such as \
-                 2026-12-31T18:00:00Z")
+            return Ok(Self::Number(number));
+        }
+        match Timestamp::parse(text) {
+            Some(Timestamp::Time(time)) => Ok(Self::Time(time.unix_timestamp())),
+            Some(date) => Ok(Self::Time(date.start().unix_timestamp() + LAST_SECOND_OF_DAY)),
+            None => {
+                Err("expected a generation's number, a date such as 2026-12-31, or a time such as \
+                         2026-12-31T18:00:00Z")
+            }
         }
     }
-}
-
-/// The last second of a date such as `2026-12-31` or `2027-1-5`, in Unix time.
-fn end_of_day(text: &str) -> Option<i64> {
-    let parts: Vec<&str> = text.trim().split('-').collect();
-    let [year, month, day] = parts[..] else { return None };
-    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-    Some(date.with_hms(23, 59, 59).ok()?.as_utc().unix_timestamp())
 }
 
 impl At {
@@ -65,8 +58,11 @@ impl At {
 
 #[cfg(test)]
 mod tests {
+    use dulse_shared::timestamp::time_text;
+    use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
     use super::*;
-    use crate::directory::{GenerationState, time_text};
+    use crate::directory::GenerationState;
 
     #[test]
     fn a_number_a_date_or_a_time_selects_a_generation() {

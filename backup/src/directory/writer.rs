@@ -21,7 +21,7 @@ use dulse_shared::{
 use super::{
     BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry, catalog_file,
     catalog_state::CatalogState,
-    cluster_calls::{intent, inventory},
+    cluster_calls::intent,
     copier::{Copier, CopyOptions, Transferred},
     damage::Damage,
     manifest::{Increments, MasterKeyEntry},
@@ -218,7 +218,7 @@ impl BackupWriter {
         if self.retention.is_some() && !gives_up_latest {
             return Ok(());
         }
-        let listed = inventory(&self.client).await?;
+        let listed = self.client.inventory().await?;
         self.check_cluster(&listed)?;
         let spared = self.volumes().filter(|(entry, _)| entry.collection.is_s3() && !includes_s3);
         let kept = spared.map(|(entry, _)| entry.id).chain(ids_of(&listed)).collect();
@@ -287,7 +287,7 @@ impl BackupWriter {
     ) -> Result<CopySummary, ClientError> {
         self.next.failed_volumes.clear();
         self.errors.clear();
-        let listed = inventory(&self.client).await?;
+        let listed = self.client.inventory().await?;
         let health = self.client.health().await?;
         let specs = self.select_volumes(listed)?;
         let copier = Copier {
@@ -308,7 +308,7 @@ impl BackupWriter {
         self.fail_damaged_without_source(&specs);
         self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
         // Read the settings last, so that their next ids are above all ids that were copied.
-        let listed = inventory(&self.client).await?;
+        let listed = self.client.inventory().await?;
         self.check_cluster(&listed)?;
         self.record_intent(&ids_of(&listed).collect()).await?;
         self.next.settings = Some(listed.settings);

@@ -16,11 +16,12 @@ use dulse_shared::{
     backoff::Backoff,
     clock::Clock,
     process::{Exit, damaged, failed},
+    timestamp::time_text,
 };
 use serde::{Deserialize, Serialize};
 
 use super::lifecycle_rules::with_rules_disabled;
-use crate::directory::{CatalogFiles, Manifest, time_text};
+use crate::directory::{CatalogFiles, Manifest};
 
 /// The maximum size of the rows in one batch: three quarters of what a commit may hold.
 const BATCH_BYTES: usize = 96 << 10;

@@ -6,9 +6,10 @@ use clap::Args;
 use dulse_shared::{
     eprintln,
     process::{Exit, failed, raise_open_files},
+    timestamp::time_text,
 };
 
-use crate::directory::{At, Generation, GenerationState, is_served, time_text};
+use crate::directory::{At, Generation, GenerationState, is_served};
 
 /// Which generation a command reads.
 #[derive(Debug, Args)]

@@ -17,7 +17,7 @@ use super::{
     catalog_import::{CatalogImport, ImportState},
     contents::Contents,
 };
-use crate::directory::{CatalogFiles, Manifest, inventory, reserve_ids, restore_settings};
+use crate::directory::{CatalogFiles, Manifest, reserve_ids, restore_settings};
 
 /// How long to wait for a restored volume to become available, which normally takes a few
 /// heartbeats.
@@ -126,7 +126,7 @@ fn with_margin(NextIds { needle_key, volume_id }: NextIds) -> NextIds {
 }
 
 pub async fn require_inventory(client: &Client) -> Result<Inventory, Exit> {
-    inventory(client).await.map_err(failed)
+    client.inventory().await.map_err(failed)
 }
 
 pub async fn await_served(client: &Client, id: VolumeId) -> Result<(), Exit> {

@@ -23,6 +23,7 @@ use dulse_shared::{
     plural::counted,
     process::{Exit, failed},
     shell::ShellCommand,
+    timestamp::time_text,
 };
 use futures_util::TryFutureExt;
 use tokio::task::spawn_blocking;
@@ -43,7 +44,7 @@ use super::{
 };
 use crate::directory::{
     BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, RecordEngine, Retention,
-    RetentionOutcome, Series, time_text,
+    RetentionOutcome, Series,
 };
 
 pub const OUTDATED: &str =

@@ -1,13 +1,14 @@
 //! The commands that upload, download, delete and look up files through the fid API.
 
 use std::{
+    collections::HashSet,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use clap::Args;
 use dulse_cli_roles::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};
-use dulse_client::{AssignOptions, error::ClientError};
+use dulse_client::{AssignOptions, error::ClientError, fid_list::read_fids};
 use dulse_shared::{
     eprintln,
     id::{Collection, Fid, ReplicaPlacement, Ttl},
@@ -91,7 +92,7 @@ impl PutArgs {
         if !left.is_empty() {
             let fids = left.iter().map(ToString::to_string);
             let delete = fids.fold(ShellCommand::new("dulse delete"), ShellCommand::arg);
-            eprintln!("chunks of incomplete uploads remain; remove them with: {delete}");
+            eprintln!("data of failed uploads may remain; remove it with: {delete}");
         }
         outcome
     }
@@ -129,7 +130,7 @@ impl PutArgs {
     dulse get 3,01637037d6 http://10.0.0.2:8080/4,02d6aab0c1 -o photos/\n  \
     dulse get 3,01637037d6 | less")]
 pub struct GetArgs {
-    /// Fids to download, or URLs that end in a fid.
+    /// Fids to download, or the files' URLs.
     #[arg(required = true, value_name = "FID|URL", value_parser = parse_fid)]
     fids: Vec<Fid>,
     /// Output file, written atomically, or a directory for files named by fid; - is standard output.
@@ -159,22 +160,42 @@ impl GetArgs {
 
 /// Delete files by their fids.
 #[derive(Debug, Args)]
-#[command(before_help = "Example:\n  dulse delete 3,01637037d6 3,02b4f1a2c9")]
+#[command(before_help = "Examples:\n  \
+    dulse delete 3,01637037d6 3,02b4f1a2c9\n  \
+    dulse delete --fids-file orphans.txt")]
 pub struct DeleteArgs {
-    /// Fids to delete, or URLs that end in a fid.
-    #[arg(required = true, value_name = "FID|URL", value_parser = parse_fid)]
+    /// Fids to delete, or the files' URLs.
+    #[arg(required_unless_present = "fids_file", value_name = "FID|URL", value_parser = parse_fid)]
     fids: Vec<Fid>,
+    /// File with fids, one to a line or in a CSV column named fid; - is standard input.
+    #[arg(long, value_name = "FILE")]
+    fids_file: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     master: ClientArgs,
 }
 
+/// The `named` fids, and then those of the `list` that repeat none.
+pub(crate) async fn with_listed_fids(named: &[Fid], list: Option<&Path>) -> Result<Vec<Fid>, Exit> {
+    let mut fids = named.to_vec();
+    if let Some(path) = list {
+        let listed = read_fids(path).await.map_err(|error| Exit::Usage(error.to_string()))?;
+        let mut seen: HashSet<Fid> = named.iter().copied().collect();
+        fids.extend(listed.into_iter().filter(|fid| seen.insert(*fid)));
+    }
+    Ok(fids)
+}
+
 impl DeleteArgs {
-    pub async fn run(&self, signals: Signals) -> Result<(), Exit> {
+    pub async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
+        let fids = tokio::select! {
+            fids = with_listed_fids(&self.fids, self.fids_file.as_deref()) => fids?,
+            code = signals.next() => return Err(Exit::Interrupted(code)),
+        };
         let client = self.master.connect_for_files()?;
         let delete = async |interrupted: &_| {
-            Ok(calls::delete(&client, &self.fids, self.output.json, interrupted).await)
+            Ok(calls::delete(&client, &fids, self.output.json, interrupted).await)
         };
         let warning = "deletes were cut off, and may have succeeded: see `dulse undelete --help`";
         run_to_safe_stop(signals, delete, warning).await

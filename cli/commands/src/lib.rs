@@ -13,6 +13,7 @@ mod files;
 pub mod load;
 mod ls;
 mod minio;
+mod observer;
 mod offline;
 mod restore;
 mod runtime;

@@ -2,74 +2,47 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dulse_backup::directory::time_text;
 use dulse_cli_roles::flags::parse_duration;
-use dulse_shared::{clock::Clock, id::Ts, process::Exit};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-
-/// The stamps from `since` on, and before `until`.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TimeRange {
-    pub(crate) since: Ts,
-    pub(crate) until: Ts,
-}
-
-impl TimeRange {
-    pub(crate) fn new(since: Option<Ts>, until: Option<Ts>) -> Result<Self, Exit> {
-        let since = since.unwrap_or_default();
-        let until = until.unwrap_or(Ts(u64::MAX));
-        if since >= until {
-            return Err(Exit::Usage(format!(
-                "--since ({}) must be earlier than --until ({})",
-                stamp_text(since),
-                stamp_text(until)
-            )));
-        }
-        Ok(Self { since, until })
-    }
-
-    pub(crate) fn contains(self, stamp: Ts) -> bool {
-        (self.since..self.until).contains(&stamp)
-    }
-}
-
-pub(crate) fn now() -> SystemTime {
-    UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns())
-}
+use dulse_shared::{
+    clock::Clock,
+    process::Exit,
+    timestamp::{Timestamp, time_text},
+};
 
 /// A time from the command line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GivenTime {
-    pub(crate) stamp: Ts,
-    /// The age, if the time was given as one.
-    pub(crate) age: Option<Duration>,
+    pub(crate) time: SystemTime,
+    pub(crate) is_age: bool,
 }
 
 pub(crate) fn parse_given_time(text: &str) -> Result<GivenTime, String> {
-    let (time, age) = match OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(time) => (time.into(), None),
-        Err(_) => {
-            let expected = |_| "expected an age such as 2h, or a time such as 2027-01-05T12:00:00Z";
-            let age = parse_duration(text).map_err(expected)?;
-            (now().checked_sub(age).unwrap_or(UNIX_EPOCH), Some(age))
+    if let Some(timestamp) = Timestamp::parse(text) {
+        return Ok(GivenTime { time: timestamp.start().into(), is_age: false });
+    }
+    let expected = |_| "expected an age such as 2h, a date, or a time with its zone such as 2027-01-05T12:00:00Z";
+    let now = UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns());
+    let age = parse_duration(text).map_err(expected)?;
+    Ok(GivenTime { time: now.checked_sub(age).unwrap_or(UNIX_EPOCH), is_age: true })
+}
+
+pub(crate) fn parse_time(text: &str) -> Result<SystemTime, String> {
+    parse_given_time(text).map(|given| given.time)
+}
+
+pub(crate) fn require_order(
+    since: Option<SystemTime>,
+    until: Option<SystemTime>,
+) -> Result<(), Exit> {
+    match since.zip(until) {
+        Some((since, until)) if since >= until => {
+            let [since, until] = [since, until].map(|time| time_text(wall_ms(time)));
+            Err(Exit::Usage(format!("--since ({since}) must be earlier than --until ({until})")))
         }
-    };
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Ok(GivenTime { stamp: Ts(since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)), age })
-}
-
-pub(crate) fn parse_time(text: &str) -> Result<Ts, String> {
-    parse_given_time(text).map(|time| time.stamp)
-}
-
-impl GivenTime {
-    /// The age that was given, or else the time that has passed.
-    pub(crate) fn elapsed(self) -> Duration {
-        let passed = Duration::from_nanos(Clock::System.wall_ns().saturating_sub(self.stamp.0));
-        self.age.unwrap_or(passed)
+        _ => Ok(()),
     }
 }
 
-pub(crate) fn stamp_text(stamp: Ts) -> String {
-    time_text(stamp.0 / 1_000_000)
+pub(crate) fn wall_ms(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

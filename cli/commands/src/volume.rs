@@ -1,8 +1,10 @@
 //! The subcommands of `dulse volume`, which administer the volumes of a running cluster.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use dulse_cli_roles::flags::{
-    AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio,
+    AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_duration, parse_ratio,
 };
 use dulse_shared::{
     id::VolumeId,
@@ -79,6 +81,9 @@ pub enum VolumeCommand {
         /// Also erase the deleted volumes and torn tails in the trash.
         #[arg(long, requires = "erase")]
         yes: bool,
+        /// How long an upload must have stored no chunk before an erase deletes its chunks [default: 2d].
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "erase")]
+        older_than: Option<Duration>,
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
@@ -193,8 +198,8 @@ impl VolumeCommand {
             Self::Scrub { volume, output, admin } => {
                 calls::scrub(&admin.connect()?, volume, output.json).await
             }
-            Self::Vacuum { erase: true, yes, output, admin, .. } => {
-                return erase(&admin.connect()?, yes, output.json).await;
+            Self::Vacuum { erase: true, yes, older_than, output, admin, .. } => {
+                return erase(&admin.connect()?, yes, older_than, output.json).await;
             }
             Self::Vacuum { volume, garbage_threshold, output, admin, .. } => {
                 calls::vacuum(&admin.connect()?, volume, garbage_threshold, output.json).await

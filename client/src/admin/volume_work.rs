@@ -15,6 +15,7 @@ use dulse_shared::{
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::time::{Instant, sleep};
 
 use super::cluster_health::{HealthyServer, fetch_once_started};
 use crate::{error::ClientError, files::client::Client};
@@ -23,6 +24,11 @@ use crate::{error::ClientError, files::client::Client};
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// The retry schedule for polling a server, after which the server counts as unreachable.
 const BACKOFF: Backoff = Backoff::constant(2, Duration::from_secs(1));
+
+/// The polling interval is the time so far divided by this, so a wait outlasts its jobs by about 4%.
+const PAUSE_DIVISOR: u32 = 25;
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The health findings that mean that a running server does not serve a replica that it should
 /// have. Scrubs and vacuums skip such replicas. A master that is starting may hide such findings.
@@ -184,6 +190,22 @@ impl<W: VolumeWork> Work<W> {
         };
         let unserved = self.unserved.iter().map(|why| format!("replicas were skipped: {why}"));
         self.missing.iter().map(of_server).chain(unserved).collect()
+    }
+
+    /// Polls until the jobs finish, and passes each report before the last to `observe`.
+    pub async fn wait(
+        &self,
+        mut observe: impl FnMut(&WorkProgress<W>),
+    ) -> Result<WorkProgress<W>, ClientError> {
+        let started = Instant::now();
+        loop {
+            let progress = self.progress().await?;
+            if progress.is_complete {
+                return Ok(progress);
+            }
+            observe(&progress);
+            sleep((started.elapsed() / PAUSE_DIVISOR).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+        }
     }
 
     /// Polls all servers. Fails if one is unreachable, or if a job was lost to a restart or a removed volume.

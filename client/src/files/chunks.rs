@@ -1,27 +1,24 @@
 //! Chunked uploads and downloads of large files. Each chunk is a separate needle, and several are
 //! transferred concurrently. The manifest is written last, so a partial upload is never visible.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Body;
 use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
+    protocol::chunk_mark::UploadId,
     wire::{Chunk, ChunkList},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use parking_lot::Mutex;
-use tokio::time::timeout;
 
 use super::{
     client::Client,
     download::Download,
+    leftovers::{BRIEF_LIMIT, Written},
     parts::Parts,
     source::Source,
-    upload::{MAX_UNCHUNKED_BYTES, Stored, UploadOptions},
+    upload::{MAX_UNCHUNKED_BYTES, Role, Stored, UploadOptions},
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
@@ -29,72 +26,34 @@ use crate::{error::ClientError, retry::BACKOFF};
 const MAX_LIST_BYTES: u64 = 1 << 20;
 /// The maximum number of concurrent chunk requests.
 const CONCURRENCY: usize = 4;
-/// The timeout for deleting orphaned chunks. Giving up is safe, because an orphaned chunk only
-/// wastes space.
-const DELETE_LIMIT: Duration = Duration::from_secs(10);
-
-/// The chunks of an incomplete upload. On drop, which includes cancellation, they are queued for
-/// [`Client::delete_leftovers`].
-struct OrphanGuard<'a> {
-    client: &'a Client,
-    fids: Mutex<Vec<Fid>>,
-}
-
-impl Drop for OrphanGuard<'_> {
-    fn drop(&mut self) {
-        self.client.orphaned_chunks().lock().append(self.fids.get_mut());
-    }
-}
 
 impl Client {
-    /// Uploads a file of any size in chunks. On failure, tries to delete the chunks that were
-    /// stored.
+    /// Uploads a file of any size in chunks, and tries to delete what it has stored in vain.
     pub(super) async fn upload_in_chunks(
         &self,
         parts: Parts<'_>,
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
-        let written = OrphanGuard { client: self, fids: Mutex::default() };
-        let uploaded = self.upload_chunks(parts, options, &written.fids).await;
-        if uploaded.is_ok() {
-            written.fids.lock().clear();
-        }
-        drop(written);
-        if uploaded.is_err() {
-            self.delete_leftovers().await;
-        }
+        let written = Written::new(self);
+        let uploaded = self.upload_chunks(parts, options, &written).await;
+        written.delete(uploaded.is_ok().then_some(BRIEF_LIMIT)).await;
         uploaded
-    }
-
-    /// Deletes the orphaned chunks of failed or cancelled uploads. Returns the fids that could not
-    /// be deleted, which the next call retries.
-    pub async fn delete_leftovers(&self) -> Vec<Fid> {
-        let fids = std::mem::take(&mut *self.orphaned_chunks().lock());
-        let left = OrphanGuard { client: self, fids: Mutex::new(fids.clone()) };
-        let delete = async |fid| {
-            if matches!(self.delete(fid).await, Ok(_) | Err(ClientError::NotFound(_))) {
-                left.fids.lock().retain(|other| *other != fid);
-            }
-        };
-        let deletes = stream::iter(fids).map(delete).buffer_unordered(CONCURRENCY);
-        let _ = timeout(DELETE_LIMIT, deletes.collect::<()>()).await;
-        left.fids.lock().clone()
     }
 
     async fn upload_chunks(
         &self,
         parts: Parts<'_>,
         options: &UploadOptions,
-        fids: &Mutex<Vec<Fid>>,
+        written: &Written<'_>,
     ) -> Result<Stored, ClientError> {
         let sent = &AtomicU64::new(0);
         let silent = &UploadOptions::new(&options.assign);
+        let role = Role::Chunk(UploadId::random());
         // An error of the source takes its turn behind the chunks in flight. A write that is
         // cancelled could arrive after the delete that is meant to remove it.
         let upload = move |part: Result<Source, ClientError>| async move {
             let part = part?;
-            // Record each fid before writing it, because a cancelled write may still succeed.
-            let fid = self.upload_whole(&part, silent, "", |fid| fids.lock().push(fid)).await?.fid;
+            let fid = self.upload_noted(&part, silent, role, written).await?.fid;
             let sent = sent.fetch_add(part.len(), Ordering::Relaxed) + part.len();
             options.progress.iter().for_each(|progress| progress(sent));
             Ok::<_, ClientError>((fid, part.len()))
@@ -106,6 +65,7 @@ impl Client {
             chunks.push(Chunk { fid, offset, size });
             offset += size;
         }
+        let fids = Vec::from_iter(chunks.iter().map(|chunk| chunk.fid));
         let list = ChunkList {
             name: Some(options.name.clone().unwrap_or_default()),
             mime: Some(options.mime.clone().unwrap_or_default()),
@@ -117,7 +77,8 @@ impl Client {
             source: error.into(),
         })?;
         let named = UploadOptions { progress: None, ..options.clone() };
-        let uploaded = self.upload_whole(&list.into(), &named, "cm=true", |_| {}).await?;
+        let uploaded = self.upload_noted(&list.into(), &named, Role::Manifest, written).await?;
+        written.keep(fids.into_iter().chain([uploaded.fid]));
         Ok(Stored { size: offset, ..uploaded })
     }
 

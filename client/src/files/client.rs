@@ -66,9 +66,17 @@ struct Inner {
     leader: Mutex<Option<String>>,
     /// The cache of volume lookups. The lock is held for single operations, never across an await.
     locations: Mutex<LocationCache>,
-    /// Orphaned chunks that await deletion.
-    orphaned_chunks: Mutex<Vec<Fid>>,
+    /// The needles of failed uploads that await deletion.
+    leftovers: Mutex<Vec<Leftover>>,
     clock: Clock,
+}
+
+/// A needle that an upload may have written in vain.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leftover {
+    pub(super) fid: Fid,
+    /// An abandoned manifest may list the chunks of the file that was stored after it.
+    pub(super) is_manifest: bool,
 }
 
 /// The JWT in a master's lookup response.
@@ -126,7 +134,7 @@ impl Client {
             peers: PeerClient::new(identity),
             leader: Mutex::default(),
             locations: Mutex::default(),
-            orphaned_chunks: Mutex::default(),
+            leftovers: Mutex::default(),
             clock: Clock::System,
         };
         Ok(Self { inner: Arc::new(inner), timeouts: Timeouts::default() })
@@ -159,8 +167,8 @@ impl Client {
         &self.inner.leader
     }
 
-    pub(crate) fn orphaned_chunks(&self) -> &Mutex<Vec<Fid>> {
-        &self.inner.orphaned_chunks
+    pub(super) fn leftovers(&self) -> &Mutex<Vec<Leftover>> {
+        &self.inner.leftovers
     }
 
     /// Reserves a fid. A fid that is never written uses no space.
@@ -235,20 +243,21 @@ impl Client {
     ///
     /// A request with an unknown outcome is retried. If the retry finds no needle, the result is `Ok(0)`.
     pub async fn delete(&self, fid: Fid) -> Result<u64, ClientError> {
+        self.delete_needle(fid, "").await
+    }
+
+    pub(super) async fn delete_needle(&self, fid: Fid, query: &str) -> Result<u64, ClientError> {
         let answer_was_lost = std::sync::atomic::AtomicBool::new(false);
         let lost = &answer_was_lost;
         let deleted = self.at_each_location(fid.volume, |server| async move {
-            let answer = self.ask_for(Method::DELETE, &server, fid, "", None).await;
+            let answer = self.ask_for(Method::DELETE, &server, fid, query, None).await;
             let through_master = |master: String| async move {
                 let request =
-                    Request::delete(format!("{TRUSTED_PREFIX}/{fid}")).body(Body::empty());
+                    Request::delete(format!("{TRUSTED_PREFIX}/{fid}{query}")).body(Body::empty());
                 Ok(self.peers().send(&master, request, self.timeouts.read).await?)
             };
             let answer = self.or_on_cluster_port(answer, through_master).await;
-            let outcome_is_unknown = answer.as_ref().is_err_and(|error| match error {
-                ClientError::Peer(PeerError::Unreachable { source, .. }) => !source.is_connect(),
-                error => error.code() == Some(Code::WriteUnknown),
-            });
+            let outcome_is_unknown = answer.as_ref().is_err_and(ClientError::has_unknown_outcome);
             lost.fetch_or(outcome_is_unknown, std::sync::atomic::Ordering::Relaxed);
             let body = to_bytes(answer?.into_body(), MAX_RESPONSE_BYTES).await;
             let deleted = body.ok().and_then(|body| serde_json::from_slice(&body).ok());

@@ -4,6 +4,7 @@ pub(crate) mod chunks;
 pub mod client;
 mod cluster_port;
 pub mod download;
+mod leftovers;
 pub mod link;
 pub(crate) mod location_cache;
 pub(crate) mod masters;

@@ -19,6 +19,7 @@ use dulse_shared::{
         public_url::direct_address,
         token::bearer,
     },
+    protocol::chunk_mark::UploadId,
     wire::{AssignResponse, Code},
 };
 use futures_util::{Stream, StreamExt, stream};
@@ -27,6 +28,7 @@ use serde::Serialize;
 use super::{
     client::{AssignOptions, Client},
     download::checksum,
+    leftovers::{BRIEF_LIMIT, Written},
     needle_info::METADATA_PREFIX,
     parts::{PartReader, split},
     source::{AttemptState, Progress, Source},
@@ -107,6 +109,14 @@ pub struct Stored {
     pub etag: String,
 }
 
+/// What a needle is to its file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Whole,
+    Chunk(UploadId),
+    Manifest,
+}
+
 /// What one attempt sends.
 #[derive(Clone, Copy)]
 struct NeedleUpload<'a> {
@@ -135,7 +145,11 @@ impl Client {
                 return self.submit(split(source), Some(source.len()), options).await;
             }
         }
-        self.upload_whole(source, options, "", |_| {}).await
+        let written = Written::new(self);
+        let uploaded = self.upload_noted(source, options, Role::Whole, &written).await;
+        uploaded.iter().for_each(|stored| written.forget(stored.fid));
+        written.delete(Some(BRIEF_LIMIT)).await;
+        uploaded
     }
 
     /// Uploads a stream of unknown length, of up to 40,000 MiB, and retries like [`Client::upload`].
@@ -183,23 +197,47 @@ impl Client {
         options: &UploadOptions,
         on_assign: impl Fn(Fid),
     ) -> Result<Stored, ClientError> {
-        self.upload_whole(source, options, "", on_assign).await
+        self.upload_needle(source, options, Role::Whole, on_assign, |_| {}).await
     }
 
-    /// Uploads one needle with extra query parameters. `note` is called with each fid before it is written.
-    pub(crate) async fn upload_whole(
+    /// Uploads one needle. `written` gets the fid of every attempt that may have stored it, including the
+    /// last.
+    pub(super) async fn upload_noted(
         &self,
         source: &Source,
         options: &UploadOptions,
-        query: &str,
+        role: Role,
+        written: &Written<'_>,
+    ) -> Result<Stored, ClientError> {
+        let note = |fid| written.note(fid, role == Role::Manifest);
+        self.upload_needle(source, options, role, note, |fid| written.forget(fid)).await
+    }
+
+    /// `note` is called with each fid before it is written, and `forget` if that has certainly stored
+    /// nothing.
+    async fn upload_needle(
+        &self,
+        source: &Source,
+        options: &UploadOptions,
+        role: Role,
         note: impl Fn(Fid),
+        forget: impl Fn(Fid),
     ) -> Result<Stored, ClientError> {
         let assign = AssignOptions { data_bytes: Some(source.len()), ..options.assign.clone() };
+        let (of_assign, of_put) = match role {
+            Role::Whole => ("", String::new()),
+            Role::Chunk(upload) => ("", upload.parameter()),
+            Role::Manifest => ("cm=true", "cm=true".to_owned()),
+        };
         let mut backoff = BACKOFF;
         loop {
-            let assigned = self.assign_for(&assign, query).await?;
+            let assigned = self.assign_for(&assign, of_assign).await?;
             note(assigned.fid);
-            match self.put(&assigned, query, source, options).await {
+            let stored = self.put(&assigned, &of_put, source, options).await;
+            if stored.as_ref().is_err_and(|error| !error.may_have_written()) {
+                forget(assigned.fid);
+            }
+            match stored {
                 Err(error) if error.needs_new_fid() && backoff.pause().await => {}
                 stored => return stored,
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    id::{Ts, VolumeId},
+    id::{Fid, Ts, VolumeId},
     wire::GenerationId,
 };
 
@@ -63,7 +63,8 @@ pub enum TrashKind {
     /// A truncated tail, or a damaged index.
     Torn,
     /// An empty file, which records that deleted files were dropped before their time.
-    Gap,
+    #[serde(rename = "gap")]
+    Lapse,
 }
 
 /// Purges these entries of a [`Survey`], by their paths.
@@ -76,4 +77,19 @@ impl EmptyTrash {
     pub const ROUTE: &str = "/admin/erase/trash";
     /// The maximum number of paths in one request.
     pub const MAX_PATHS: usize = 400;
+}
+
+/// Has a volume's primary delete these versions. A needle that has another version by now stays.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DeleteVersions {
+    pub volume: VolumeId,
+    pub versions: Vec<(Fid, Ts)>,
+    /// Whether they go because of their TTL. The server then refuses unless it trusts its clock.
+    pub are_expired: bool,
+}
+
+impl DeleteVersions {
+    pub const ROUTE: &str = "/admin/erase/versions";
+    /// The maximum number of versions in one request.
+    pub const MAX_VERSIONS: usize = 1_024;
 }

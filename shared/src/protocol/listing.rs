@@ -1,12 +1,14 @@
 //! `GET /admin/files?volume=ID` on a volume server's cluster port: the live needles of one volume.
 //!
 //! The response has one [`ListingLine`] of JSON on each line. It is complete only if the last one is
-//! [`ListingLine::End`]. A needle that is live throughout is listed, at least once.
+//! [`ListingLine::End`]. A needle that is live throughout is listed, at least once. With
+//! `&expired=true`, expired needles are listed too.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::chunk_mark::UploadId;
 use crate::id::{Fid, Ts};
 
 pub const ROUTE: &str = "/admin/files";
@@ -15,6 +17,8 @@ pub const ROUTE: &str = "/admin/files";
 #[serde(rename_all = "snake_case")]
 pub enum ListingLine {
     Needle(ListedNeedle),
+    /// A needle whose TTL has passed, and which is not deleted yet.
+    Expired(ListedNeedle),
     /// A record cannot be read, for this reason. The listing goes on.
     Unreadable(String),
     /// The listing has stopped, for this reason.
@@ -22,7 +26,7 @@ pub enum ListingLine {
     End,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListedNeedle {
     pub fid: Fid,
     /// The length of the file as it was uploaded, with all its chunks.
@@ -38,6 +42,9 @@ pub struct ListedNeedle {
     /// The needles that a delete of this one would delete too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chunks: Vec<Fid>,
+    /// The upload of which this needle is a chunk, if it is marked as one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunk_of: Option<UploadId>,
     /// Whether it was written after the listing began. An earlier line may then have its key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_late: bool,

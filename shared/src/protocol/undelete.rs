@@ -2,8 +2,9 @@
 //!
 //! A *version* is one record of a needle. Its stamp identifies it on every replica. It *ends* when it is
 //! deleted or overwritten, and stays in its volume until a vacuum moves it to a *saved file* in the trash.
+//! A *lapse* is the loss of ended versions before `--keep-deleted` is over.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,9 @@ pub enum SearchLine {
         version: Version,
         ended: Ts,
         place: RecordPlace,
+        /// Whether an overwrite is known to have ended it.
+        #[serde(default)]
+        is_overwritten: bool,
     },
     Live(Version),
     /// This server is a member of the volume, and has searched its replica on the disk `device`.
@@ -45,14 +49,24 @@ pub enum SearchLine {
         volume: VolumeId,
         device: u64,
         problem: Option<String>,
+        /// The stamp of the replica's last record.
+        #[serde(default)]
+        newest_stamp: Ts,
+    },
+    /// A replica or a saved file with this period was searched without an error.
+    Searched {
+        volume: VolumeId,
+        period: Period,
     },
     /// Versions of the volume that ended up to this time may be lost.
-    Gap {
+    #[serde(rename = "gap")]
+    Lapse {
         volume: VolumeId,
         until: Ts,
     },
     /// The `--keep-deleted` that this server applies, in seconds.
-    Period(u64),
+    #[serde(rename = "period")]
+    KeepDeleted(u64),
     /// A part of the trash was not searched, for this reason. The search goes on.
     Unread(String),
     /// The search has stopped, for this reason.
@@ -60,7 +74,21 @@ pub enum SearchLine {
     End,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+/// The times for which a file has every version that ended in them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Period {
+    /// The last stamp before the period.
+    pub after: Ts,
+    /// The last stamp in it.
+    pub until: Ts,
+}
+
+impl Period {
+    /// The end of a replica's period.
+    pub const PRESENT: Ts = Ts(u64::MAX);
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Version {
     pub needle: ListedNeedle,
     /// The CRC-32C of the uploaded data.
@@ -103,6 +131,9 @@ pub struct DiskSpace {
     /// The free space, plus the trash.
     pub available_bytes: u64,
     pub reserve_bytes: u64,
+    /// The bytes that can be written without a purge, and without using the reserve.
+    #[serde(default)]
+    pub spare_bytes: u64,
     /// The time and the size of each saved file. They are purged last, and oldest first.
     pub saved_files: Vec<(Ts, u64)>,
 }
@@ -111,26 +142,37 @@ impl DiskSpace {
     pub const ROUTE: &str = "/admin/deleted/space";
 }
 
-/// The times of a server's first and last saved file or gap of one volume. `GET` on [`Self::ROUTE`]
-/// returns all.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct SavedPeriod {
-    pub volume: VolumeId,
-    pub first: Ts,
-    pub last: Ts,
+/// Has a drained server copy its saved files to servers that stay. The request begins that work, or
+/// asks whether it has ended.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CopySavedFiles {
+    /// The cluster addresses of the servers that stay.
+    pub servers: Vec<String>,
+    /// For each volume, the positions in `servers` of its members, which are preferred.
+    pub members: BTreeMap<VolumeId, Vec<usize>>,
 }
 
-impl SavedPeriod {
-    pub const ROUTE: &str = "/admin/deleted/periods";
+impl CopySavedFiles {
+    pub const ROUTE: &str = "/admin/deleted/copy";
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SavedFilesCopied {
+    InProgress,
+    /// `left_behind` has the volumes with a saved file that no server could take.
+    Done {
+        left_behind: Vec<VolumeId>,
+    },
 }
 
 /// Has a member of the volume record that versions which ended up to this time may be lost.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct LeaveGap {
+pub struct RecordLapse {
     pub volume: VolumeId,
     pub until: Ts,
 }
 
-impl LeaveGap {
+impl RecordLapse {
     pub const ROUTE: &str = "/admin/deleted/gap";
 }

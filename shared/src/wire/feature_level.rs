@@ -20,7 +20,7 @@ use super::{Code, Problem};
 /// | 7 | 0.3.0 | Staged moves, placements as the least separation, stored page checksums |
 /// | 8 | 0.4.0 | Compression, counts of bad sectors, editable disk types and placements |
 /// | 9 | 0.5.0 | Trusted clients, revoked secret keys, the origin of declared policies, undelete, upload links |
-/// | 10 | 0.6.0 | Kept tombstones and the key floor, stored protections, S3's recorded endpoints |
+/// | 10 | 0.6.0 | Kept tombstones and the key floor, stored protections, S3's recorded endpoints, periods of deleted files, chunk marks |
 ///
 /// This build runs a cluster from [`Self::LOWEST`] on. It reads the data of every level, and raises a
 /// lower one by itself. The names of lower levels serve only those readers.
@@ -50,6 +50,10 @@ impl FeatureLevel {
     pub const STORED_PROTECTIONS: Self = Self(10);
     /// The level from which the catalog records the host names of S3's endpoints.
     pub const S3_ENDPOINTS: Self = Self(10);
+    /// The level from which replicas and saved files state for which period they have all ended versions.
+    pub const PERIODS: Self = Self(10);
+    /// The level from which a chunk is stored with the id of its upload.
+    pub const CHUNK_MARKS: Self = Self(10);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
     pub const LOWEST: Self = Self(9);
     /// The highest level that this build supports.

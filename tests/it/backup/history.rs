@@ -6,7 +6,7 @@ use std::{
     process::Output,
 };
 
-use dulse_backup::directory::time_text;
+use dulse_shared::timestamp::time_text;
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;

@@ -10,6 +10,7 @@ use crate::{
     http::send,
     needles::{body, text},
     site::Site,
+    strace::can_trace,
 };
 
 #[test]
@@ -69,7 +70,7 @@ fn a_deleted_file_returns_with_its_headers_before_and_after_a_vacuum() {
 }
 
 #[test]
-fn a_range_restores_what_each_fid_held_before_it_and_leaves_later_changes() {
+fn a_range_restores_last_versions_or_with_overwrite_what_each_fid_held_before_it() {
     let server = Server::builder().start();
     let site = Site::of(&server, &server);
     let [earlier, deleted, overwritten, twice, changed_later] =
@@ -94,8 +95,8 @@ fn a_range_restores_what_each_fid_held_before_it_and_leaves_later_changes() {
         printed.contains("2 restored, 0 replaced, 0 unchanged, 1 different, 1 changed later"),
         "{printed}"
     );
-    assert_eq!(contents(), ["", "original", "vandalized", "original", "new"]);
-    for counts in ["1 replaced, 2 unchanged", "0 replaced, 3 unchanged"] {
+    assert_eq!(contents(), ["", "original", "vandalized", "vandalized", "new"]);
+    for counts in ["2 replaced, 1 unchanged", "0 replaced, 3 unchanged"] {
         let printed = site.expect(0, &format!("{range} --overwrite"));
         assert!(printed.contains(counts), "{printed}");
         assert_eq!(contents(), ["", "original", "original", "original", "new"]);
@@ -103,8 +104,125 @@ fn a_range_restores_what_each_fid_held_before_it_and_leaves_later_changes() {
     site.expect(2, &format!("undelete {deleted} --overwrite"));
     site.expect(2, "undelete --since=1h --until=2h");
     assert!(site.expect(2, "undelete --since=1h --overwrite").contains("pass --since 20"));
-    site.expect(0, "undelete --since=3d --dry-run");
-    assert!(site.expect(1, "undelete --since=4d").contains("--keep-deleted"));
+    site.expect(0, "undelete --since=2020-01-01 --dry-run");
+}
+
+#[test]
+fn a_named_file_that_was_overwritten_returns_only_with_overwrite() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let [named, other] = [(); 2].map(|()| site.store("", "", b"original"));
+    let since = now();
+    for fid in [&named, &other] {
+        site.try_put(fid, b"vandalized").unwrap();
+    }
+
+    let printed = site.expect(1, &format!("undelete {named}"));
+    assert!(printed.contains("differs") && printed.contains("--overwrite"), "{printed}");
+    for counts in ["1 replaced, 0 unchanged", "0 replaced, 1 unchanged"] {
+        assert!(
+            site.expect(0, &format!("undelete {named} --overwrite --since={since}"))
+                .contains(counts)
+        );
+        assert_eq!(
+            [&named, &other].map(|fid| site.read(fid).unwrap()),
+            [&b"original"[..], b"vandalized"]
+        );
+    }
+}
+
+#[test]
+fn a_file_with_a_long_ttl_returns_and_one_with_a_short_ttl_revives_no_older_version() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let in_ttl_volume = site.store("&ttl=1y", "", b"final");
+    let [long, short] = ["1y", "1d"].map(|ttl| {
+        let fid = site.store("", "", b"draft");
+        site.try_put(&format!("{fid}?ttl={ttl}"), b"final").unwrap();
+        fid
+    });
+    for vacuums in [false, true] {
+        [&in_ttl_volume, &long, &short].into_iter().for_each(|fid| site.delete(fid));
+        if vacuums {
+            site.expect(0, VACUUM);
+        }
+        assert_eq!(site.list(&["--deleted"]).len(), 2);
+        site.expect(1, &format!("undelete {short}"));
+        site.expect(0, "undelete --since=1h");
+        let kept = || Some(b"final".to_vec());
+        assert_eq!(
+            [&in_ttl_volume, &long, &short].map(|fid| site.read(fid)),
+            [kept(), kept(), None]
+        );
+    }
+}
+
+#[test]
+fn a_file_whose_type_is_that_of_a_form_returns() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let kind = "multipart/form-data; boundary=inner";
+    let form = format!(
+        "--outer\r\nContent-Disposition: form-data; name=file; filename=request\r\nContent-Type: {kind}\r\n\r\n\
+         recorded\r\n--outer--\r\n"
+    );
+    let headers = [("Content-Type", "multipart/form-data; boundary=outer")];
+    let stored =
+        send(Method::POST, &format!("{}/submit", site.master_url), &headers, form.into()).json();
+    let fid = stored["fid"].as_str().unwrap();
+    site.delete(fid);
+    site.expect(0, &format!("undelete {fid}"));
+    let read = site.fetch(fid);
+    assert_eq!(
+        (read.header("content-type").as_deref(), &read.body[..]),
+        (Some(kind), &b"recorded"[..])
+    );
+}
+
+#[test]
+fn files_are_deleted_by_a_list_and_return_by_a_list_or_by_their_collection() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let large = site.store("site", "cm=true", &site.store_chunks("parts", &body(1, 250)).0);
+    let invoice = site.store("invoices", "", b"invoice");
+    let list = tempfile::NamedTempFile::new().unwrap();
+    let url = format!("{}/{}/a.pdf?dl=true", site.volume_url, invoice.replace(',', "/"));
+    std::fs::write(&list, format!("id,fid\r\n1,\"{large}\"\r\n2,\r\n3,{url}\r\n")).unwrap();
+    let by_list = format!("--fids-file={}", list.path().display());
+    site.expect(0, &format!("delete {by_list}"));
+
+    assert!(site.list(&["--deleted", "--collection=parts"]).is_empty());
+    assert!(site.expect(0, "undelete --since=1h --collection=parts").contains("0 restored"));
+    site.expect(1, &format!("undelete {invoice} --collection=site"));
+    assert!(site.expect(0, "undelete --since=1h --collection=site").contains("1 restored"));
+    assert_eq!([&large, &invoice].map(|fid| site.read(fid)), [Some(body(1, 250)), None]);
+    assert!(
+        site.expect(0, &format!("undelete {by_list}"))
+            .contains("1 restored, 0 replaced, 1 unchanged")
+    );
+}
+
+#[test]
+fn an_undelete_does_not_list_the_trash_for_each_file() {
+    if !can_trace() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let trace = tempfile::NamedTempFile::new().unwrap();
+    let trash = dir.path().join("trash");
+    let paths = [trace.path(), &trash].map(|path| path.to_str().unwrap());
+    let strace = ["strace", "-Dfqq", "-o", paths[0], "-P", paths[1], "-e", "trace=getdents64"];
+    let master = Server::builder().role(Role::Master).start();
+    let server = master.volume_server().dir(dir.path()).run_by(&strace).start();
+    let site = Site::of(&master, &server);
+    (0..60).for_each(|_| site.delete(&site.store("", "", b"photo")));
+    site.expect(0, VACUUM);
+
+    // The last call of a listing returns nothing.
+    let listings = || std::fs::read_to_string(&trace).unwrap().matches("= 0\n").count();
+    let before = listings();
+    assert!(site.expect(0, "undelete --since=1h").contains("60 restored"));
+    assert!((1..30).contains(&(listings() - before)), "{}", listings() - before);
 }
 
 #[test]
@@ -143,50 +261,36 @@ fn a_file_that_a_backup_brought_back_is_live_and_can_be_undeleted_again() {
     site.expect(0, VACUUM);
     site.expect(0, &format!("volume delete {volume} --yes"));
     succeeds(&server, &format!("volume restore {volume} --from"), backup.path());
-    assert!(site.list(&["--deleted"]).is_empty());
+    assert!(site.expect(1, "undelete --since=1h").contains("a restore"));
 
     let since = now();
+    assert!(site.list(&["--deleted", "--since", &since]).is_empty());
     site.delete(&fid);
     assert!(site.expect(0, &format!("undelete --since={since}")).contains("1 restored"));
     assert_eq!(site.read(&fid).unwrap(), b"photo");
 }
 
 #[test]
-fn a_silent_server_may_hide_the_right_version() {
+fn a_silent_server_holds_up_an_undelete_only_if_it_may_hide_a_version() {
     let master = Server::builder().role(Role::Master).start();
     let holder = master.volume_server().start();
     let site = Site::of(&master, &holder);
     let fid = site.store("", "", b"photo");
     site.delete(&fid);
-    let mut silent = master.volume_server().start();
+    let mut silent = master.volume_server().flag("--rack=far").start();
+    site.store("far&rack=far", "", b"elsewhere");
     let address = silent.volume_url().replace("http://", "");
     silent.kill9();
 
-    let printed = site.expect(1, &format!("undelete {fid}"));
+    let printed = site.expect(1, "undelete --since=1h");
     assert!(printed.contains(&address) && printed.contains("--incomplete"), "{printed}");
     assert_eq!(site.read(&fid), None);
-    site.expect(0, &format!("undelete {fid} --incomplete"));
-    assert_eq!(site.read(&fid).unwrap(), b"photo");
+    for words in [&format!("undelete {fid}"), "undelete --since=1h --incomplete"] {
+        site.expect(0, words);
+        assert_eq!(site.read(&fid).unwrap(), b"photo");
+        site.delete(&fid);
+    }
     assert!(site.expect(1, "volume vacuum --erase").contains(&address));
-}
-
-#[test]
-#[ignore = "scenario"]
-fn scenario_a_drain_leaves_a_gap_for_the_saved_files_that_stay_behind() {
-    let master = Server::builder().role(Role::Master).start();
-    let mut leaving = master.volume_server().start();
-    let site = Site::of(&master, &leaving);
-    let fid = site.store("", "", b"photo");
-    site.delete(&fid);
-    site.expect(0, VACUUM);
-    let _staying = master.volume_server().start();
-
-    let address = leaving.volume_address();
-    let printed = site.expect(0, &format!("cluster drain {address}"));
-    assert!(printed.contains("can be undeleted only while it runs"), "{printed}");
-    leaving.kill9();
-    site.expect(0, &format!("cluster forget {address}"));
-    assert!(site.expect(1, "undelete --since=1h").contains("has not kept all files"));
 }
 
 #[test]

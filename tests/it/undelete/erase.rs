@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn an_erase_leaves_no_deleted_file_and_a_gap() {
+fn an_erase_leaves_no_deleted_file_and_a_lapse() {
     let server = Server::builder().start();
     let site = Site::of(&server, &server);
     let [saved, garbage, live, dropped] = [1, 2, 3, 4].map(|seed| body(seed, 64));
@@ -34,13 +34,13 @@ fn an_erase_leaves_no_deleted_file_and_a_gap() {
     assert!(site.expect(1, "undelete --since=1h").contains("--incomplete"));
     let health = format!("{}/cluster/health", site.master_url);
     eventually("the finding", LIMIT, || get(&health).text().contains("UNDELETE_GAP").then_some(()));
-    // A gap hides nothing that was deleted after it.
+    // A lapse hides nothing that was deleted after it.
     site.delete(&fids[2]);
     site.expect(0, &format!("undelete {}", fids[2]));
 }
 
 #[test]
-fn without_a_period_a_vacuum_saves_nothing() {
+fn without_keep_deleted_a_vacuum_saves_nothing() {
     let server = Server::builder().flag("--keep-deleted=0").start();
     let site = Site::of(&server, &server);
     let content = body(1, 64);

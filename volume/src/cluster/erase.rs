@@ -2,22 +2,28 @@
 
 use std::{collections::BTreeSet, io};
 
-use axum::{Json, Router, extract::State, routing::post};
+use axum::{
+    Json, Router,
+    extract::State,
+    routing::{get, post},
+};
 use dulse_shared::{
     id::VolumeId,
     protocol::{
-        erase::{EmptyTrash, Survey, SurveyRequest, SurveyedReplica},
+        clock_report::ClockReport,
+        erase::{DeleteVersions, EmptyTrash, Survey, SurveyRequest, SurveyedReplica},
         json_request::JsonRequest,
         verification::VerificationProgress,
     },
     wire::{Code, Problem},
 };
 
+use super::saved_copies::SavedFileCopier;
 use crate::{
     coding::CodingService,
     engine::{
         base::{base_of, is_open_member},
-        deleted::{has_ended_version, newest_stamp},
+        deleted::{delete_versions, has_ended_version, newest_stamp},
         volume::needs_repair,
     },
     io::blocking::on_blocking_pool,
@@ -34,17 +40,44 @@ struct Eraser {
     store: Store,
     coding: CodingService,
     maintenance: Maintenance,
+    copier: SavedFileCopier,
 }
 
 pub(crate) fn erase_routes(
     store: Store,
     coding: CodingService,
     maintenance: Maintenance,
+    copier: SavedFileCopier,
 ) -> Router {
     Router::new()
         .route(SurveyRequest::ROUTE, post(survey))
         .route(EmptyTrash::ROUTE, post(empty_trash))
-        .with_state(Eraser { store, coding, maintenance })
+        .route(DeleteVersions::ROUTE, post(delete))
+        .route(ClockReport::ROUTE, get(clock))
+        .with_state(Eraser { store, coding, maintenance, copier })
+}
+
+async fn clock(State(Eraser { store, .. }): State<Eraser>) -> Json<ClockReport> {
+    Json(store.shared().clock_trust.report())
+}
+
+async fn delete(
+    State(Eraser { store, .. }): State<Eraser>,
+    JsonRequest(request): JsonRequest<DeleteVersions>,
+) -> Result<Json<()>, Problem> {
+    let DeleteVersions { volume: id, versions, are_expired } = request;
+    let volume = store.volume(id).filter(|volume| store.neighbours().primary(volume).is_none());
+    let volume = volume.ok_or_else(|| {
+        Problem::new(Code::VolumeNotFound, format!("this server is not the primary of volume {id}"))
+    })?;
+    let now_secs = store.shared().clock_trust.secs_to_delete_by().filter(|_| are_expired);
+    if are_expired && now_secs.is_none() {
+        let message =
+            "the server does not trust its clock: it has just started, or a master's clock differs";
+        return Err(Problem::new(Code::NotReady, message));
+    }
+    let delete = move || delete_versions(&volume, &versions, now_secs).map_err(io::Error::other);
+    on_blocking_pool(delete).await.map(Json).map_err(internal)
 }
 
 async fn survey(
@@ -56,14 +89,17 @@ async fn survey(
 
 /// A purge that fails is logged, and the next survey still lists its entries.
 async fn empty_trash(
-    State(Eraser { store, .. }): State<Eraser>,
+    State(Eraser { store, copier, .. }): State<Eraser>,
     JsonRequest(EmptyTrash { paths }): JsonRequest<EmptyTrash>,
 ) -> Result<Json<()>, Problem> {
     let purge = move || {
         store.data_dirs().iter().for_each(|dir| dir.space().purge_listed(&paths));
         Ok(())
     };
-    on_blocking_pool(purge).await.map(Json).map_err(internal)
+    on_blocking_pool(purge).await.map_err(internal)?;
+    // The next survey must find a copy that was on its way.
+    copier.settle().await;
+    Ok(Json(()))
 }
 
 fn internal(error: io::Error) -> Problem {

@@ -32,6 +32,7 @@ use super::{
     heartbeat_request,
     masters::Outcome,
     orders::{self, PendingMarks},
+    periods::begin_periods,
     report_context::ReportContext,
     warnings::warnings,
     watch::Watcher,
@@ -406,6 +407,7 @@ impl Reporter {
         let protections = (is_storable && required != known.protections()).then_some(required);
         let save = move |store: &Store| {
             let stored = store.level();
+            level.into_iter().for_each(|level| begin_periods(store, level));
             for error in level.into_iter().flat_map(|level| stored.raise(level)) {
                 tracing::error!(
                     "cannot save the cluster's upgraded feature level to disk, although it is \

@@ -11,6 +11,8 @@
 //! - `watch`: the long poll that tells this server of configuration changes, and the master of a
 //!   crash.
 //! - `warnings`: early signs of trouble that heartbeats include.
+//! - `periods`: what a raised feature level changes in open replicas.
+//! - `saved_copies`: copies a drained server's saved files. `erase`: the routes of an erase.
 //! - `admin`: the routes of the cluster port.
 
 pub(crate) mod access;
@@ -24,9 +26,11 @@ mod heartbeat_error;
 mod heartbeat_request;
 pub mod masters;
 mod orders;
+mod periods;
 mod redundancy;
 pub(crate) mod report_context;
 pub(crate) mod report_numbers;
+pub(crate) mod saved_copies;
 mod second_copies;
 pub(crate) mod tokens;
 mod upkeep;

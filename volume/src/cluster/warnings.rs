@@ -55,7 +55,7 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     // These come last, because masters show only the first few warnings.
     warnings.extend(waiting_expiry(store));
     warnings.extend(worn_disks(store));
-    warnings.extend(undelete_gaps(store));
+    warnings.extend(undelete_lapses(store));
     warnings.extend(wrong_cookies(store));
     warnings
 }
@@ -81,9 +81,9 @@ fn waiting_expiry(store: &Store) -> Option<Warning> {
     })
 }
 
-fn undelete_gaps(store: &Store) -> Option<Warning> {
+fn undelete_lapses(store: &Store) -> Option<Warning> {
     let dirs = store.data_dirs().iter();
-    let volumes: BTreeSet<VolumeId> = dirs.flat_map(|dir| dir.space().trash().gaps()).collect();
+    let volumes: BTreeSet<VolumeId> = dirs.flat_map(|dir| dir.space().trash().lapses()).collect();
     let first = volumes.first()?;
     Some(FindingCode::UndeleteGap.warning(format!(
         "some deleted files of {}, such as volume {first}, were not kept for --keep-deleted, and \

@@ -37,7 +37,7 @@ const SHARD: &str = "shard";
 /// The suffix of a file with the deleted versions that a vacuum has dropped.
 const SAVED: &str = "saved";
 /// The suffix of an empty file which records that deleted versions were dropped, and not kept.
-const GAP: &str = "gap";
+const LAPSE: &str = "gap";
 
 /// A directory's trash, which is created on first use.
 #[derive(Clone, Debug)]
@@ -154,7 +154,7 @@ impl<'a> TrashFileName<'a> {
         let (rest, kind) = name.rsplit_once('.')?;
         let (what, since_ns) = rest.rsplit_once('.')?;
         let is_known =
-            [TORN, SAVED, GAP].contains(&kind) || deleted_volume::is_volume_file_suffix(kind);
+            [TORN, SAVED, LAPSE].contains(&kind) || deleted_volume::is_volume_file_suffix(kind);
         let is_time = since_ns.bytes().all(|byte| byte.is_ascii_digit());
         let since_ns = since_ns.parse().ok()?;
         (is_known && is_time && !what.is_empty()).then_some(Self { since_ns, what, kind })
@@ -165,7 +165,11 @@ impl<'a> TrashFileName<'a> {
         if self.kind == SHARD {
             return self.what.split('.').next()?.parse().ok();
         }
-        VolumeName::parse_dat(&format!("{}.dat", self.what)).map(|name| name.id)
+        self.volume_name().map(|name| name.id)
+    }
+
+    fn volume_name(&self) -> Option<VolumeName> {
+        VolumeName::parse_dat(&format!("{}.dat", self.what))
     }
 }
 

@@ -4,12 +4,16 @@
 //! is deleted in the first hour after the machine's boot, while its clock may still be set, nor
 //! unless every master that has responded agrees with it within a minute.
 //!
-//! A clock that is behind would shorten the life of the needles that it stamps, for good. So a
-//! needle with a TTL is stamped by the masters' clocks if they are later.
+//! A clock that is behind would make the needles that it stamps look older, for good. So a write is
+//! stamped by the masters' clocks if they are later. One that is far ahead would date all later writes
+//! of the volume, because stamps only rise, so it counts only for a needle with a TTL.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_shared::clock::{BootTime, Clock, Reading};
+use dulse_shared::{
+    clock::{BootTime, Clock, Reading},
+    protocol::clock_report::{CLOCK_TOLERANCE, ClockReport},
+};
 use parking_lot::Mutex;
 
 /// How long after the machine's boot no expired data is deleted, because the clock may not be set
@@ -18,9 +22,6 @@ const WAIT_AFTER_BOOT: Duration = Duration::from_secs(3600);
 /// How long after the process's start no expired data is deleted, so that every master can give its
 /// time first.
 const WAIT_AFTER_START: Duration = Duration::from_secs(120);
-/// The maximum difference between this server's clock and a master's at which expired data is still
-/// deleted.
-const TOLERANCE: Duration = Duration::from_secs(60);
 /// The maximum latency of a response whose time is used. A slower one, as across a pause of the
 /// process, says little about the master's clock.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
@@ -61,15 +62,37 @@ impl ClockTrust {
     }
 
     /// The time from which a new needle's TTL runs, in nanoseconds since 1970: the later of this
-    /// clock and the median of the masters' clocks. Of two middle clocks the later counts, because a
-    /// needle that expires late is not lost.
+    /// clock and the median of the masters' clocks.
     pub(crate) fn ttl_start_ns(&self) -> u64 {
+        let (own_ns, median_ns) = self.own_and_median_ns();
+        own_ns.max(median_ns)
+    }
+
+    /// The time of any other write: [`Self::ttl_start_ns`], unless this clock is over a minute ahead.
+    pub(crate) fn stamp_ns(&self) -> u64 {
+        let (own_ns, median_ns) = self.own_and_median_ns();
+        let agrees = is_close(i128::from(own_ns) - i128::from(median_ns));
+        if agrees { own_ns.max(median_ns) } else { median_ns }
+    }
+
+    /// This clock's time, and the median of the masters' or else the same. Of two middle clocks the later
+    /// counts, because a needle that expires late is not lost.
+    fn own_and_median_ns(&self) -> (u64, u64) {
         let now = self.clock.read();
         let mut masters: Vec<i128> = self.masters.lock().values().copied().collect();
         masters.sort_unstable();
-        let Some(median) = masters.get(masters.len() / 2) else { return now.wall_ns };
-        let median_ns = i128::from(now.wall_ns) + median - ahead_ns(now);
-        u64::try_from(median_ns).unwrap_or_default().max(now.wall_ns)
+        let ahead_ns = masters.get(masters.len() / 2).map_or(0, |median| median - ahead_ns(now));
+        (now.wall_ns, u64::try_from(i128::from(now.wall_ns) + ahead_ns).unwrap_or_default())
+    }
+
+    pub(crate) fn report(&self) -> ClockReport {
+        let now = self.clock.read();
+        let masters = self.masters.lock();
+        let differing = masters.iter().find(|(_, master)| !is_close(*master - ahead_ns(now)));
+        ClockReport {
+            wall_ns: now.wall_ns,
+            differing_master: differing.map(|(name, _)| name.clone()),
+        }
     }
 
     /// Records a master's current wall time, and logs a warning if it differs.
@@ -119,7 +142,7 @@ fn ahead_ns(reading: Reading) -> i128 {
 }
 
 fn is_close(difference_ns: i128) -> bool {
-    difference_ns.unsigned_abs() <= TOLERANCE.as_nanos()
+    difference_ns.unsigned_abs() <= CLOCK_TOLERANCE.as_nanos()
 }
 
 #[cfg(test)]
@@ -158,6 +181,19 @@ mod tests {
         assert_eq!(start_secs(&[500, 0]), 501, "and one master is down");
         assert_eq!(start_secs(&[0, 500, 0]), 1, "one master is ahead");
         assert_eq!(start_secs(&[-500, -500, 0]), 1, "this machine is ahead");
+    }
+
+    #[test]
+    fn a_write_takes_the_masters_time_if_this_clock_is_behind_or_over_a_minute_ahead() {
+        for (master_ahead_secs, expected_secs) in
+            [(500, 500), (-60, 0), (-61, -61), (-28_800, -28_800)]
+        {
+            let clock = Clock::manual(NOW_SECS * 1_000_000_000);
+            let trust = ClockTrust::new(clock.clone());
+            let later_by = |secs: i64| clock.wall_ns().strict_add_signed(secs * 1_000_000_000);
+            trust.heard("one", later_by(master_ahead_secs));
+            assert_eq!(trust.stamp_ns(), later_by(expected_secs), "{master_ahead_secs}");
+        }
     }
 
     #[test]

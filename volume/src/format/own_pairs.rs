@@ -3,7 +3,10 @@
 //! Their names are not valid header names, so an upload cannot set them, and other programs do not
 //! send them.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use dulse_shared::protocol::chunk_mark::UploadId;
 
 use super::MAX_PAIRS_LEN;
 
@@ -14,6 +17,7 @@ pub(super) struct OwnPair(&'static [u8]);
 impl OwnPair {
     pub(super) const BLOCKS: Self = Self(br#"{"dulse:blocks":""#);
     pub(super) const GZIP: Self = Self(br#"{"dulse:gzip":""#);
+    const CHUNK: Self = Self(br#"{"dulse:chunk":""#);
 
     /// Inserts the pair as the first member of `pairs`, which is empty or a non-empty JSON object.
     /// Returns `false`, and changes nothing, if the pairs would exceed their limit.
@@ -40,5 +44,35 @@ impl OwnPair {
         let value = pairs.slice_ref(value);
         *pairs = others;
         Some(value)
+    }
+}
+
+/// Marks a needle as a chunk of `upload`, before any other of dulse's pairs is added. Returns `false` if
+/// the pairs would exceed their limit.
+pub(crate) fn mark_chunk(pairs: &mut Bytes, upload: UploadId) -> bool {
+    OwnPair::CHUNK.add_to(pairs, &upload.to_string())
+}
+
+/// Splits stored pairs into the uploader's own and the mark of a chunk. Anything but an object of strings
+/// has neither.
+pub(crate) fn split_pairs(pairs: &[u8]) -> (BTreeMap<String, String>, Option<UploadId>) {
+    let mut pairs: BTreeMap<String, String> = serde_json::from_slice(pairs).unwrap_or_default();
+    let upload = pairs.remove("dulse:chunk").and_then(|id| id.parse().ok());
+    (pairs, upload)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mark_of_a_chunk_keeps_its_format() {
+        let stored = include_str!("../../../tests/fixtures/chunk-mark-1.json").trim_end();
+        let upload = "00c0ffee12345678".parse().unwrap();
+        let mut pairs = Bytes::from_static(br#"{"Color":"red"}"#);
+        assert!(mark_chunk(&mut pairs, upload));
+        assert_eq!(pairs, stored);
+        let custom = BTreeMap::from([("Color".to_owned(), "red".to_owned())]);
+        assert_eq!(split_pairs(stored.as_bytes()), (custom, Some(upload)));
     }
 }

@@ -16,6 +16,7 @@ use dulse_shared::{
 };
 
 use super::{
+    chunk_deletes,
     error::{read_problem, volume_not_here, write_problem},
     manifest,
     needle_path::{self, NeedlePath},
@@ -34,7 +35,7 @@ use crate::{
     },
 };
 
-/// Deletes the needle that the path names. If it is a chunk manifest, first deletes the chunks that
+/// Deletes the needle that the path names. If it is a chunk manifest, then deletes the chunks that
 /// it lists.
 pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     let path = needle_path::decode(request.uri.path())?;
@@ -54,34 +55,42 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     if let Err(problem) = check_cookie(copy.as_ref(), path.fid) {
         return refused(problem);
     }
-    if !query.wants_raw_manifest()?
-        && let Some(chunks) = chunks(&volume, path.fid, copy).await?
-    {
-        let checked = volume.check_takes_deletes();
-        checked.map_err(|refusal| write_problem(path.fid, &refusal.into()))?;
-        manifest::delete_chunks(state, path.fid, chunks).await?;
-    }
-    match writer::delete(&volume, path.fid.key, path.fid.cookie).await {
+    let deleted =
+        if !query.wants_raw_manifest()? && manifest_at(&volume, path.fid, copy).await?.is_some() {
+            delete_chunked(state, volume, path.fid).await
+        } else {
+            let deleted = writer::delete(&volume, path.fid.key, path.fid.cookie).await;
+            deleted.map_err(|error| write_problem(path.fid, &error))
+        };
+    match deleted {
         Ok(size) => Ok((StatusCode::ACCEPTED, Json(DeleteResponse { size })).into_response()),
-        Err(error) => refused(write_problem(path.fid, &error)),
+        Err(problem) => refused(problem),
     }
 }
 
-/// The chunks that a needle lists, if it is a manifest. Another replica's `copy` stands for a
-/// damaged record.
-async fn chunks(
+async fn delete_chunked(state: &PublicPort, volume: Arc<Volume>, fid: Fid) -> Result<u64, Problem> {
+    let lock = state.manifest_locks.lock(fid).await;
+    // The needle may have changed while this request waited for the lock.
+    let copy = intact_copy(state, &volume, fid).await?;
+    let chunks = match manifest_at(&volume, fid, copy).await? {
+        Some(needle) => manifest::listed_fids(needle).await?,
+        None => Vec::new(),
+    };
+    chunk_deletes::delete_file(state, volume, fid, chunks, lock).await
+}
+
+/// The needle, if it is a manifest. Another replica's `copy` stands for a damaged record.
+async fn manifest_at(
     volume: &Arc<Volume>,
     fid: Fid,
     copy: Option<LargeNeedle>,
-) -> Result<Option<Vec<Fid>>, Problem> {
+) -> Result<Option<LargeNeedle>, Problem> {
     let needle = match copy {
         Some(copy) => Ok(copy),
         None => read_ends(volume, fid.key, fid.cookie).await,
     };
     match needle {
-        Ok(needle) if needle.meta().is_chunk_manifest => {
-            manifest::listed_fids(needle).await.map(Some)
-        }
+        Ok(needle) if needle.meta().is_chunk_manifest => Ok(Some(needle)),
         // A corrupt needle can be deleted too.
         Ok(_) | Err(ReadError::NotFound | ReadError::Corrupt { .. }) => Ok(None),
         Err(error) => Err(read_problem(fid, &error)),

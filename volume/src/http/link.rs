@@ -6,6 +6,7 @@ use axum::http::{Method, request::Parts};
 use dulse_shared::{
     form::{FileInfo, excerpt},
     net::upload_link::UploadLink,
+    protocol::chunk_mark,
     wire::{Code, Problem},
 };
 
@@ -32,9 +33,10 @@ pub(super) fn attach(port: &PublicPort, request: &mut Parts) -> Result<bool, Pro
     }
     if query.is_true("cm")
         || query.value("ttl").is_some()
+        || query.value(chunk_mark::PARAMETER).is_some()
         || !upload::pairs(&request.headers).is_empty()
     {
-        return Err(refusal("cannot have ttl, cm or a Seaweed- header"));
+        return Err(refusal("cannot have ttl, cm, chunkOf or a Seaweed- header"));
     }
     request.extensions.insert(link);
     Ok(true)

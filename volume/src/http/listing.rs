@@ -1,6 +1,6 @@
 //! Streams the listing of a volume on the cluster port, paced like a scrub on command.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{collections::HashSet, io, sync::Arc};
 
 use axum::{
     Router,
@@ -31,7 +31,7 @@ use crate::{
         records::{Described, NeedleVisitor, describe_live},
         volume::Volume,
     },
-    format::{BlockChecksums, GzipTable},
+    format::{BlockChecksums, GzipTable, split_pairs},
     maintenance::Maintenance,
     replica::Reads,
 };
@@ -39,6 +39,9 @@ use crate::{
 #[derive(Deserialize)]
 struct ListingQuery {
     volume: VolumeId,
+    /// Whether to list the expired needles too.
+    #[serde(default)]
+    expired: bool,
 }
 
 pub(crate) fn routes(port: PublicPort) -> Router {
@@ -47,7 +50,7 @@ pub(crate) fn routes(port: PublicPort) -> Router {
 
 async fn list(
     State(port): State<PublicPort>,
-    Query(ListingQuery { volume: id }): Query<ListingQuery>,
+    Query(ListingQuery { volume: id, expired: lists_expired }): Query<ListingQuery>,
 ) -> Result<Body, Problem> {
     let store = &port.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
@@ -56,13 +59,17 @@ async fn list(
         return Err(Problem::new(Code::VolumeUnavailable, message));
     }
     let maintenance = port.settings.maintenance.clone();
-    let write = |lines| Lister { volume, maintenance, lines }.run();
+    let corrupt = volume.scrubbed().bad_keys().into_iter().collect();
+    let write = move |lines| Lister { volume, maintenance, lists_expired, corrupt, lines }.run();
     Ok(JsonLines::body(port.settings.tasks.clone(), write))
 }
 
 struct Lister {
     volume: Arc<Volume>,
     maintenance: Maintenance,
+    lists_expired: bool,
+    /// The needles whose records are known to be corrupt. The metadata that they show may be wrong.
+    corrupt: HashSet<NeedleKey>,
     lines: JsonLines,
 }
 
@@ -75,11 +82,27 @@ impl Lister {
         self.lines.finish(&last);
     }
 
-    /// Whether the needle has expired, or belongs to an S3 object.
-    fn is_left_out(&self, needle: &Described) -> bool {
+    fn line(
+        &self,
+        key: NeedleKey,
+        needle: Described,
+        is_late: bool,
+    ) -> io::Result<Option<ListingLine>> {
         let now_secs = self.volume.clock().wall_secs();
-        needle.meta.expires_at_secs(needle.ts).is_some_and(|at| at <= now_secs)
-            || (self.volume.collection().is_s3() && has_s3_pair(&needle.meta.pairs))
+        let has_expired = needle.meta.expires_at_secs(needle.ts).is_some_and(|at| at <= now_secs);
+        let belongs_to_s3 = self.volume.collection().is_s3() && has_s3_pair(&needle.meta.pairs);
+        if belongs_to_s3 || (has_expired && !self.lists_expired) {
+            return Ok(None);
+        }
+        if !has_expired && !is_late && self.corrupt.contains(&key) {
+            return Err(io::Error::other("it is corrupt"));
+        }
+        let needle = ListedNeedle { is_late, ..version_of(self.volume.id(), needle)?.needle };
+        Ok(Some(if has_expired {
+            ListingLine::Expired(needle)
+        } else {
+            ListingLine::Needle(needle)
+        }))
     }
 }
 
@@ -97,13 +120,13 @@ impl NeedleVisitor for Lister {
         needle: io::Result<Described>,
         is_late: bool,
     ) -> io::Result<()> {
-        if needle.as_ref().is_ok_and(|needle| self.is_left_out(needle)) {
-            return Ok(());
+        match needle.and_then(|needle| self.line(key, needle, is_late)) {
+            Ok(Some(line)) => self.lines.push(&line),
+            Ok(None) => Ok(()),
+            Err(error) => {
+                self.lines.push(&ListingLine::Unreadable(format!("needle {key}: {error}")))
+            }
         }
-        self.lines.push(&match needle.and_then(|needle| version_of(self.volume.id(), needle)) {
-            Ok(version) => ListingLine::Needle(ListedNeedle { is_late, ..version.needle }),
-            Err(error) => ListingLine::Unreadable(format!("needle {key}: {error}")),
-        })
     }
 }
 
@@ -135,7 +158,7 @@ pub(super) fn version_of(volume: VolumeId, needle: Described) -> io::Result<Vers
     }
     let text =
         |bytes: Option<Bytes>| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
-    let metadata: BTreeMap<_, _> = serde_json::from_slice(&meta.pairs).unwrap_or_default();
+    let (metadata, chunk_of) = split_pairs(&meta.pairs);
     let needle = ListedNeedle {
         fid: Fid { volume, key, cookie },
         size,
@@ -144,6 +167,7 @@ pub(super) fn version_of(volume: VolumeId, needle: Described) -> io::Result<Vers
         mime: text(meta.mime),
         metadata,
         chunks,
+        chunk_of,
         is_late: false,
     };
     Ok(Version { needle, checksum, body_bytes })

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, VolumeId},
     net::token::TokenKey,
-    wire::{Chunk, ChunkList, Code, DeleteResponse, Problem, ProblemBody},
+    wire::{Chunk, ChunkList, Code, Problem, ProblemBody},
 };
 use futures_util::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 
@@ -39,8 +39,6 @@ use crate::{
 /// The maximum size of a stored chunk manifest that is read. It far exceeds the upload limit,
 /// because earlier releases and SeaweedFS stored any length.
 pub(super) const MAX_STORED_BYTES: usize = 16 << 20;
-/// The number of chunks that are deleted concurrently.
-const DELETED_AT_ONCE: usize = 8;
 /// The maximum size of an error about a chunk, and of the response to its deletion.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
@@ -179,17 +177,6 @@ pub(super) fn fids_in(meta: &NeedleMeta, data: &Bytes) -> Result<Vec<Fid>, Probl
     Ok(manifest_json::listed_fids(&decompressed(meta, data)?))
 }
 
-/// Deletes the chunks that the manifest `own` lists. A chunk that is already gone is not an error.
-pub(super) async fn delete_chunks(
-    port: &PublicPort,
-    own: Fid,
-    mut chunks: Vec<Fid>,
-) -> Result<(), Problem> {
-    chunks.retain(|chunk| *chunk != own);
-    let deletes = chunks.into_iter().map(|chunk| delete_chunk(port.clone(), chunk));
-    stream::iter(deletes).buffer_unordered(DELETED_AT_ONCE).try_collect().await
-}
-
 async fn read_chunk(
     source: impl NeedleSource,
     chunk: Chunk,
@@ -254,37 +241,8 @@ fn unusable(why: &dyn Display) -> Problem {
     Problem::new(Code::BadRequest, text)
 }
 
-async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
-    let cannot = |why: &str| {
-        let text = format!(
-            "cannot delete chunk {fid}: {why}; retry, or delete only the manifest with ?cm=false"
-        );
-        Problem::new(Code::VolumeUnavailable, text)
-    };
-    let request = request(Method::DELETE, fid, port.settings.tokens.write.as_ref(), &port);
-    let request = request.map_err(|error| cannot(&error.to_string()))?;
-    let response = match ask(port, request).await {
-        Ok(response) => response,
-        // The chunk was deleted with its volume.
-        Err(problem) if problem.code == Code::VolumeNotFound => return Ok(()),
-        Err(problem) => return Err(cannot(&problem.message)),
-    };
-    let status = response.status();
-    if is_chunk_gone(response).await { Ok(()) } else { Err(cannot(status.as_str())) }
-}
-
-/// Whether the response to a chunk's deletion shows that the chunk no longer exists.
-async fn is_chunk_gone(response: Response) -> bool {
-    match outcome_of(response).await {
-        // A needle with a different cookie is not the listed chunk.
-        Err(code) => code == Code::CookieMismatch,
-        // Deleted now or earlier.
-        Ok(body) => serde_json::from_slice::<DeleteResponse>(&body).is_ok(),
-    }
-}
-
 /// The short body of a response about a chunk, or its error code.
-async fn outcome_of(response: Response) -> Result<Bytes, Code> {
+pub(super) async fn outcome_of(response: Response) -> Result<Bytes, Code> {
     // An error from this server is still in the extensions, and not yet in the body.
     let local = response.extensions().get::<Problem>().map(|problem| problem.code);
     let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
@@ -320,26 +278,4 @@ pub(super) fn ask(
 ) -> BoxFuture<'static, Result<Response, Problem>> {
     port.settings.read_mode = ReadMode::Proxy;
     Box::pin(async move { router::serve(&port, &request, Body::empty()).await })
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::response::IntoResponse;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_refused_deletion_counts_as_done_only_for_a_wrong_cookie() {
-        for (code, is_gone) in [(Code::CookieMismatch, true), (Code::BadRequest, false)] {
-            let mut local = Problem::new(code, "refused").into_response();
-            *local.status_mut() = StatusCode::BAD_REQUEST;
-            assert_eq!(is_chunk_gone(local).await, is_gone, "{code:?}");
-
-            let body = ProblemBody { error: "refused".to_owned(), code, request_id: None };
-            let remote = (StatusCode::BAD_REQUEST, axum::Json(body)).into_response();
-            assert_eq!(is_chunk_gone(remote).await, is_gone, "{code:?}");
-        }
-        assert!(!is_chunk_gone(StatusCode::BAD_REQUEST.into_response()).await);
-        assert!(is_chunk_gone((StatusCode::NOT_FOUND, r#"{"size":0}"#).into_response()).await);
-    }
 }

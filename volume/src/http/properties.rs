@@ -46,8 +46,15 @@ fn receive_form(form: &[u8], piece_len: usize) -> Result<Vec<u8>, u16> {
     let mut body = Incoming::new(&request.headers, Body::from_stream(stream::iter(pieces)));
     let budget = UploadBudget::new(1 << 20);
     let (_, dir) = test_dir();
-    let received =
-        RUNTIME.block_on(receive(&budget, &request, &mut body, "", &dir, &mut Default::default()));
+    let received = RUNTIME.block_on(receive(
+        &budget,
+        &request,
+        &mut body,
+        "",
+        &dir,
+        &mut Default::default(),
+        false,
+    ));
     let mut data = Vec::new();
     let (upload, _) = received.map_err(|problem| problem.code.status())?;
     upload.data.reader().read_to_end(&mut data).unwrap();

@@ -9,12 +9,15 @@ use axum::{
 };
 use dulse_shared::{
     form::disposition,
-    protocol::needle_restore::{self, RestoreMode},
+    protocol::{
+        chunk_mark::UploadId,
+        needle_restore::{self, RestoreMode},
+    },
     wire::{Code, Problem, ProblemBody},
 };
 
 use crate::{
-    format::NeedleMeta,
+    format::{NeedleMeta, split_pairs},
     io::reader::{Found, ReadError},
 };
 
@@ -62,27 +65,31 @@ pub async fn upload_of(needle: &Found) -> Result<NeedleRequest, ReadError> {
             (start, large.data_len(), Body::from_stream(large.clone().stream()))
         }
     };
-    let meta = needle.meta();
-    let mut headers = headers_of(meta);
+    // Every field is named, so that a new one cannot be forgotten.
+    let NeedleMeta { is_gzipped, is_chunk_manifest, name, mime, last_modified_secs, ttl, pairs } =
+        needle.meta();
+    let (custom, chunk_of) = split_pairs(pairs);
+    let mut headers = headers_of(name.as_deref(), mime.as_deref(), custom);
     headers.insert(header::CONTENT_LENGTH, body_bytes.into());
     // Other programs flag some data as gzipped although it is not, and servers serve such data
     // unchanged.
-    if meta.is_gzipped && start.starts_with(&GZIP_MAGIC) {
+    if *is_gzipped && start.starts_with(&GZIP_MAGIC) {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
-    Ok(NeedleRequest { query: query_of(meta), headers, body, body_bytes })
-}
-
-fn query_of(meta: &NeedleMeta) -> String {
-    let mut parameters = vec![format!("cm={}", meta.is_chunk_manifest)];
-    parameters.extend(meta.last_modified_secs.map(|secs| format!("ts={secs}")));
-    parameters.extend((!meta.ttl.is_none()).then(|| format!("ttl={}", meta.ttl)));
-    parameters.join("&")
+    let mut parameters = vec![format!("cm={is_chunk_manifest}")];
+    parameters.extend(last_modified_secs.map(|secs| format!("ts={secs}")));
+    parameters.extend((!ttl.is_none()).then(|| format!("ttl={ttl}")));
+    parameters.extend(chunk_of.map(UploadId::parameter));
+    Ok(NeedleRequest { query: parameters.join("&"), headers, body, body_bytes })
 }
 
 /// Converts a needle's metadata to upload headers. A content type or pair that is not a valid
 /// header is omitted; no server could have returned it either.
-fn headers_of(meta: &NeedleMeta) -> HeaderMap {
+fn headers_of(
+    name: Option<&[u8]>,
+    mime: Option<&[u8]>,
+    pairs: BTreeMap<String, String>,
+) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let mut add = |name: &str, value: &[u8]| {
         if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value))
@@ -91,13 +98,12 @@ fn headers_of(meta: &NeedleMeta) -> HeaderMap {
         }
     };
     // A server names an upload without a name after its fid. A path with an empty last segment prevents that.
-    let name = meta.name.as_deref().filter(|name| !name.is_empty()).unwrap_or(b"/");
+    let name = name.filter(|name| !name.is_empty()).unwrap_or(b"/");
 
     add("content-disposition", disposition("inline", name).as_bytes());
-    if let Some(mime) = meta.mime.as_deref().filter(|mime| !mime.is_empty()) {
+    if let Some(mime) = mime.filter(|mime| !mime.is_empty()) {
         add("content-type", mime);
     }
-    let pairs: BTreeMap<String, String> = serde_json::from_slice(&meta.pairs).unwrap_or_default();
     for (name, value) in pairs {
         add(&format!("seaweed-{name}"), value.as_bytes());
     }

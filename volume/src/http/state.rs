@@ -20,8 +20,8 @@ use dulse_shared::{
 };
 
 use super::{
-    directory::ServerDirectory, holders::HolderCache, small_reads, startup::Startup,
-    upload::UploadBudget,
+    directory::ServerDirectory, holders::HolderCache, manifest_locks::ManifestLocks, small_reads,
+    startup::Startup, upload::UploadBudget,
 };
 use crate::{
     cluster::masters::Masters,
@@ -82,6 +82,7 @@ pub struct PublicPort {
     /// The client for calls to other servers on behalf of a trusted client.
     pub(super) trusted: Arc<ClusterPortClient>,
     pub(super) holders: Arc<HolderCache>,
+    pub(super) manifest_locks: Arc<ManifestLocks>,
     pub(super) small_reads: Arc<CallClient>,
     pub(super) directory: Arc<ServerDirectory>,
     pub(super) startup: Arc<Startup>,
@@ -118,6 +119,7 @@ impl PublicPort {
             gateway,
             trusted,
             holders,
+            manifest_locks: Arc::default(),
             small_reads,
             directory,
             startup: Arc::default(),

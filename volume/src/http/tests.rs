@@ -156,7 +156,7 @@ proptest! {
         let (budget, (_, dir)) = (UploadBudget::new(100), test_dir());
         // Nothing that it waits for is late.
         let received = RUNTIME.block_on(async {
-            let received = receive(&budget, &parts, &mut body, "", &dir, &mut Default::default()).now_or_never();
+            let received = receive(&budget, &parts, &mut body, "", &dir, &mut Default::default(), false).now_or_never();
             received.map(|received| received.map(|(upload, _)| upload.data.data_len()))
         });
         prop_assert!(matches!(received, Some(Ok(..=100) | Err(_))), "{:?}", received);

@@ -10,11 +10,9 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use bytes::Bytes;
 use dulse_shared::{
-    id::{Fid, Ttl},
+    id::Fid,
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
-    protocol::needle_restore::{self, RestoreMode},
     wire::{Code, Condition, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
@@ -32,6 +30,7 @@ use super::{
     state::PublicPort,
     stored_copy, trust,
     upload::{self, Upload},
+    write_options::{Options, restore_conflict},
 };
 use crate::{
     engine::{
@@ -41,8 +40,8 @@ use crate::{
         space::{is_overbooked, is_within_margin},
         volume::Volume,
     },
-    format::{DataLen, NeedleMeta, NewNeedle},
-    io::writer::{self, Put, PutMode, PutOutcome},
+    format::{DataLen, NewNeedle},
+    io::writer::{Put, PutOutcome},
     replication::SendAhead,
     store::arriving::{self, Arrival},
 };
@@ -78,14 +77,24 @@ async fn store(
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
-    let (mut upload, reservation) =
-        upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
+    let is_restore = options.restore.is_some();
+    let (mut upload, reservation) = upload::receive(
+        &state.uploads,
+        request,
+        body,
+        path.base,
+        volume.dir(),
+        &mut ahead,
+        is_restore,
+    )
+    .await?;
     link::check_file(request, &mut upload.info)?;
     let file_len = upload.inspect().await?;
-    // A gateway's manifest lists chunks that it has just written, so it needs no check.
-    if options.is_chunk_manifest && state.caller != Caller::Gateway {
-        Box::pin(manifest_upload::check(state, path.fid, &upload)).await?;
-    }
+    let _lock = if options.is_chunk_manifest {
+        Some(Box::pin(manifest_upload::lock_and_check(state, path.fid, &upload, is_restore)).await?)
+    } else {
+        None
+    };
     ahead.finish(&upload.data).await;
     let part = upload.part.take();
     let failed = |problem, data: Option<NeedleData>| FailedWrite {
@@ -96,7 +105,7 @@ async fn store(
     if let Err(problem) = check_access(state, &volume, path.fid, request).await {
         return Err(failed(problem, Some(upload.data)));
     }
-    let mut meta = options.meta(&upload, &request.headers, &volume);
+    let mut meta = options.meta(&upload, &request.headers, &volume)?;
     upload.checksums.add_to(&mut meta.pairs);
     if state.caller == Caller::Gateway {
         meta = stored_copy::accept(&request.headers, &upload, meta)?;
@@ -146,11 +155,6 @@ fn put_problem(state: &PublicPort, request: &Parts, fid: Fid, error: &WriteError
         WriteError::NotFound => restore_conflict(fid),
         _ => upload_problem(fid, error),
     }
-}
-
-fn restore_conflict(fid: Fid) -> Problem {
-    let text = format!("needle {fid} is not restored: it exists, or has changed meanwhile");
-    Problem::new(Code::Conflict, text)
 }
 
 /// The checks of the needle that an upload would replace, as far as the log cannot make them.
@@ -269,85 +273,6 @@ pub(super) fn refuse_replica_traffic(query: Query<'_>) -> Result<(), Problem> {
     }
     let text = "type=replicate is not supported: omit it, the servers replicate every write";
     Err(Problem::new(Code::BadRequest, text))
-}
-
-/// The query parameters of an upload.
-struct Options {
-    /// The modification time in seconds since 1970, if the uploader gave one.
-    ts: Option<u64>,
-    ttl: Option<Ttl>,
-    is_chunk_manifest: bool,
-    /// Set if the needle is restored, which is possible only on the cluster port.
-    restore: Option<RestoreMode>,
-}
-
-impl Options {
-    fn parse(state: &PublicPort, query: Query<'_>) -> Result<Self, Problem> {
-        // Validated but ignored: every write is synced.
-        query.flag("fsync")?;
-        let restore = match state.caller {
-            Caller::Gateway => query.parsed(needle_restore::PARAMETER)?,
-            Caller::Public | Caller::Trusted => None,
-        };
-        Ok(Self {
-            restore,
-            ts: query.parsed("ts")?.filter(|ts| *ts > 0),
-            ttl: query.parsed("ttl")?,
-            is_chunk_manifest: query.flag("cm")? == Some(true),
-        })
-    }
-
-    async fn put_mode(
-        &self,
-        state: &PublicPort,
-        request: &Parts,
-        volume: &Arc<Volume>,
-        fid: Fid,
-    ) -> Result<PutMode, Problem> {
-        let Some(restore) = self.restore else {
-            let is_time_given = self.ts.is_some();
-            return Ok(if link::of(request).is_none() && !trust::is_untrusted(state) {
-                PutMode::Upload { is_time_given }
-            } else {
-                PutMode::Create { is_time_given }
-            });
-        };
-        let condition = Box::pin(writer::prepare_restore(volume, fid.key, fid.cookie, restore));
-        condition.await.map(PutMode::Restore).ok_or_else(|| restore_conflict(fid))
-    }
-
-    /// Fails if the upload's TTL is longer than the volume's, because a volume with a TTL is
-    /// deleted as a whole.
-    fn refuse_to_outlive(&self, volume: &Volume) -> Result<(), Problem> {
-        let (Some(asked), Some(longest)) = (self.ttl, volume.ttl().duration()) else {
-            return Ok(());
-        };
-        let remedy = match asked.duration() {
-            Some(asked_for) if asked_for <= longest => return Ok(()),
-            Some(_) => format!("assign with ttl={asked}"),
-            None => "assign without ttl".to_owned(),
-        };
-        let id = volume.id();
-        let ttl = volume.ttl();
-        let text = format!(
-            "the upload's TTL is too long: the needle would outlive volume {id}, which has a \
-                 ttl of {ttl}: {remedy}"
-        );
-        Err(Problem::new(Code::BadRequest, text))
-    }
-
-    fn meta(&self, upload: &Upload, headers: &HeaderMap, volume: &Arc<Volume>) -> NeedleMeta {
-        let present = |bytes: &Bytes| (!bytes.is_empty()).then(|| bytes.clone());
-        NeedleMeta {
-            is_gzipped: upload.info.is_gzipped,
-            is_chunk_manifest: self.is_chunk_manifest,
-            name: present(&upload.info.name),
-            mime: present(&upload.info.mime),
-            last_modified_secs: Some(self.ts.unwrap_or_else(|| volume.clock().wall_secs())),
-            ttl: self.ttl.unwrap_or_else(|| volume.ttl()),
-            pairs: upload::pairs(headers),
-        }
-    }
 }
 
 fn stored(upload: Upload, file_len: u64) -> Result<Response, Problem> {

@@ -92,7 +92,7 @@ impl Store {
         let now_ns = believed.map_or(0, |secs| secs.saturating_mul(1_000_000_000));
         for dir in self.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
             dir.space().clear_reserve();
-            dir.space().purge_expired(now_ns, self.shared().retention.period());
+            dir.space().purge_expired(now_ns, self.shared().retention.keep_deleted());
         }
     }
 }

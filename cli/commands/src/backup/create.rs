@@ -8,7 +8,7 @@ use std::{
 
 use clap::Args;
 use dulse_backup::{
-    directory::{BackupWriter, inventory},
+    directory::BackupWriter,
     rounds::{LossArgs, OUTDATED, Published, RetentionArgs, Rounds, remind_of_master_key},
 };
 use dulse_cli_roles::flags::{S3AdminArgs, parse_interval};
@@ -80,7 +80,7 @@ impl BackupArgs {
         destination::refuse_unmounted(&self.dir)?;
         let catalog = self.admin.catalog()?;
         // This fails at a feature level that is too low, before the directory is touched.
-        inventory(client).await.map_err(failed)?;
+        client.inventory().await.map_err(failed)?;
         let mut writer = BackupWriter::open(client, &self.dir).await.map_err(failed)?;
         reporter.opened(&self.dir, &mut writer).await?;
         let begun = Clock::System.boot();

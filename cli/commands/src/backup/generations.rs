@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use dulse_backup::{
-    directory::{ListedGeneration, Listing, forget_generations, time_text},
+    directory::{ListedGeneration, Listing, forget_generations},
     rounds::prepare_to_read,
 };
 use dulse_cli_roles::flags::OutputArgs;
@@ -13,6 +13,7 @@ use dulse_shared::{
     process::{Exit, failed},
     size::ByteSize,
     terminal::escaped,
+    timestamp::time_text,
 };
 
 use crate::calls::{Outcome, add_table};

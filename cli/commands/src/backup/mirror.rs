@@ -11,7 +11,7 @@ use std::{
 
 use clap::Args;
 use dulse_backup::{
-    directory::{BackupDir, BackupWriter, inventory, report_mirror},
+    directory::{BackupDir, BackupWriter, report_mirror},
     rounds::{LossArgs, Published, RetentionArgs, Rounds, remind_of_master_key},
 };
 use dulse_cli_roles::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
@@ -168,7 +168,7 @@ impl MirrorArgs {
 impl Mirror<'_> {
     async fn round(&mut self) -> Result<(), RoundFailure> {
         // This fails at a feature level that is too low, before the directory is touched.
-        inventory(&self.client).await.map_err(failed)?;
+        self.client.inventory().await.map_err(failed)?;
         let result = self.copy().await;
         match &result {
             Ok(took) => self.reporter.completed(*took).await,

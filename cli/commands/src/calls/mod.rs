@@ -57,5 +57,4 @@ pub use status::{status, verbose_status};
 pub use status_check::status_check;
 pub use table::add_table;
 pub use vacuum::vacuum;
-pub(crate) use vacuum::vacuum_quietly;
 pub use volume_detail::show_volume;

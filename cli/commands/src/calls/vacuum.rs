@@ -14,10 +14,7 @@ use dulse_shared::{
 };
 use futures_util::future::join_all;
 
-use super::{
-    Outcome,
-    work::{report, watch},
-};
+use super::{Outcome, work::report};
 
 const SPACE_LIMIT: Duration = Duration::from_secs(5);
 
@@ -39,21 +36,6 @@ pub async fn vacuum(
         );
     }
     Ok(outcome)
-}
-
-/// Compacts a volume, or all, whatever their garbage, and prints only the failures.
-pub(crate) async fn vacuum_quietly(
-    client: &Client,
-    volume: Option<VolumeId>,
-) -> Result<(), ClientError> {
-    for server in watch(&client.start_vacuum(volume, Some(0.0)).await?).await?.servers {
-        for VolumeVacuum { job, last } in &server.volumes {
-            if let Some(last) = last.as_ref().filter(|last| last.error.is_some()) {
-                eprintln!("volume {} on {}: {}", job.volume, server.server, in_words(last));
-            }
-        }
-    }
-    Ok(())
 }
 
 /// The size of the saved files on the servers that respond.

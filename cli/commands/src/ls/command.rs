@@ -1,25 +1,25 @@
 //! The flags and the steps of `dulse ls`.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
 
 use clap::Args;
 use dulse_cli_roles::flags::{AdminArgs, OutputArgs, parse_duration};
+use dulse_client::{Client, ClientError, CompareOptions, ListOptions, Observer};
 use dulse_shared::{
     eprintln,
-    id::{Collection, Ts},
-    process::Exit,
+    id::Collection,
+    plural::counted,
+    process::{Exit, failed},
 };
 
-use super::{
-    deleted::list_deleted,
-    errors::{blocking, failure},
-    fetch,
-    join::Join,
-    output::Output,
-    scratch::Scratch,
-    wanted::Wanted,
+use super::output::Output;
+use crate::{
+    observer::{Display, failure},
+    time_range::{parse_time, require_order},
 };
-use crate::time_range::{TimeRange, parse_time};
 
 /// List the files that are stored by fid, or compare them with your database.
 ///
@@ -31,21 +31,21 @@ use crate::time_range::{TimeRange, parse_time};
     dulse ls --deleted --since 2h\n  \
     psql -Atc 'select fid from files' | dulse ls --compare -")]
 pub struct LsArgs {
-    /// List only this collection; "" is the unnamed one.
+    /// List only this collection, or look for orphans only there; "" is the unnamed one.
     #[arg(long)]
     collection: Option<Collection>,
-    /// List only files that were uploaded since then: an age such as 2h, or a time in RFC 3339.
+    /// List only files that were uploaded since then: an age such as 2h, a date, or a time with its zone.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    since: Option<Ts>,
+    since: Option<SystemTime>,
     /// List only files that were uploaded before then.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    until: Option<Ts>,
+    until: Option<SystemTime>,
     /// List the deleted files that `dulse undelete` can bring back. The times are then those of the deletes.
     #[arg(long)]
     deleted: bool,
-    /// Compare with a list of all the fids that you use, one to a line; - is standard input. Each line of
+    /// Compare with a list of all the fids that you use, one to a line or in a CSV column named fid; - is standard input. Each line of
     /// the output then begins with orphan, missing or missing-chunk.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["collection", "since", "until", "deleted"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["since", "until", "deleted"])]
     compare: Option<PathBuf>,
     /// How much older than the list an orphan must be. It must exceed the time from the start of an upload
     /// until its fid is in your database.
@@ -59,53 +59,77 @@ pub struct LsArgs {
 
 impl LsArgs {
     pub async fn run(self) -> Result<(), Exit> {
-        let range = TimeRange::new(self.since, self.until)?;
+        require_order(self.since, self.until)?;
         let client = self.admin.connect()?;
+        let display = Display::default();
+        let observer = Observer::new(move |event| display.show(event));
+        let Self { collection, since, until, older_than, output: OutputArgs { json }, .. } = self;
+        if let Some(list) = &self.compare {
+            return compare(
+                &client,
+                list,
+                &CompareOptions { collection, older_than, observer },
+                json,
+            )
+            .await;
+        }
+        let options = ListOptions { collection, since, until, observer };
         if self.deleted {
-            return list_deleted(&client, self.collection.as_ref(), range, self.output.json).await;
+            let listing = client.list_deleted(&options).await.map_err(to_exit)?;
+            return print(json, move |output| listing.for_each(|file| output.file(None, &file)))
+                .await;
         }
-        let scratch = Scratch::create().map_err(failure)?;
-        // The list comes first, so that each of its files is stored before its volume is read.
-        let wanted = match self.compare {
-            Some(path) => {
-                let scratch = scratch.clone();
-                Some(blocking(move || Wanted::read(&path, scratch)).await?)
-            }
-            None => None,
-        };
-        let mut listing = fetch::fetch_all(&client, self.collection.as_ref(), &scratch).await?;
-        // The manifests of a lost volume may have chunks in others.
-        let named = wanted.iter().flat_map(|wanted| wanted.fids.volumes());
-        let absent = named.filter(|id| !listing.volumes.contains_key(id));
-        listing.problems.extend(absent.map(|id| {
-            format!("volume {id} does not exist: restore it, or remove its fids from the list")
-        }));
-        let problems = listing.problems.clone();
-        let is_comparison = wanted.is_some();
-        blocking(move || {
-            let mut output = Output::new(self.output.json);
-            let join = Join::new(listing);
-            match wanted {
-                Some(wanted) => {
-                    let counts = join.compare(&wanted, self.older_than, &mut output)?;
-                    output.finish()?;
-                    eprintln!("{counts}");
-                    Ok(())
-                }
-                None => {
-                    join.list(range, &mut output)?;
-                    output.finish()
-                }
-            }
-        })
-        .await?;
-        if problems.is_empty() {
-            return Ok(());
+        let listing = client.list(&options).await.map_err(to_exit)?;
+        let leftovers =
+            print(json, move |output| listing.for_each(|file| output.file(None, &file))).await?;
+        if leftovers > 0 {
+            eprintln!(
+                "left out {} of uploads that are in progress, abandoned or overwritten: `dulse volume vacuum \
+                 --erase` deletes those that are over",
+                counted(leftovers, "leftover chunk")
+            );
         }
-        for problem in problems {
-            eprintln!("{problem}");
-        }
-        let consequence = if is_comparison { ", so no orphan is printed" } else { "" };
-        Err(Exit::Failed(format!("the listing is incomplete{consequence}: see `dulse status`")))
+        Ok(())
     }
+}
+
+async fn compare(
+    client: &Client,
+    list: &Path,
+    options: &CompareOptions,
+    is_json: bool,
+) -> Result<(), Exit> {
+    let comparison = client.compare(list, options).await.map_err(to_exit)?;
+    let completeness = comparison.require_complete();
+    let counts =
+        print(is_json, move |output| comparison.for_each(|it| output.difference(&it))).await?;
+    eprintln!("{counts}");
+    if counts.newer_than_list > 0 {
+        eprintln!(
+            "warning: every file of the list is older than {}: before you delete any, make sure that the \
+             list is not from an outdated copy of your database",
+            counted(counts.newer_than_list, "orphan")
+        );
+    }
+    completeness.map_err(to_exit)
+}
+
+/// Runs `write`, which blocks on files, and flushes what it has printed.
+async fn print<T: Send + 'static>(
+    is_json: bool,
+    write: impl FnOnce(&mut Output) -> Result<T, ClientError> + Send + 'static,
+) -> Result<T, Exit> {
+    let printed = tokio::task::spawn_blocking(move || {
+        let mut output = Output::new(is_json);
+        let written = write(&mut output);
+        output
+            .finish()
+            .map_err(|source| ClientError::Sink { name: "the listing".to_owned(), source })?;
+        written
+    });
+    printed.await.map_err(failed)?.map_err(to_exit)
+}
+
+fn to_exit(error: ClientError) -> Exit {
+    failure(error, "see `dulse status`")
 }

@@ -5,21 +5,12 @@ use std::{
     io::{self, BufWriter, StdoutLock, Write},
 };
 
-use dulse_backup::directory::time_text;
-use dulse_shared::{
-    id::{Collection, Fid, Ts},
-    protocol::listing::ListedNeedle,
-    terminal::escaped,
-};
+use dulse_client::{Difference, ListedFile};
+use dulse_shared::{id::Fid, terminal::escaped, timestamp::time_text};
 use serde::Serialize;
 use serde_json::json;
 
-/// How a file differs from an application's list.
-#[derive(Clone, Copy)]
-pub(super) enum Difference {
-    Orphan,
-    MissingChunk,
-}
+use crate::time_range::wall_ms;
 
 pub(super) struct Output {
     stdout: BufWriter<StdoutLock<'static>>,
@@ -47,37 +38,33 @@ impl Output {
         Self { stdout: BufWriter::new(io::stdout().lock()), is_json }
     }
 
+    pub(super) fn difference(&mut self, difference: &Difference) -> io::Result<()> {
+        match difference {
+            Difference::Orphan(file) => self.file(Some("orphan"), file),
+            Difference::MissingChunk(file) => self.file(Some("missing-chunk"), file),
+            Difference::Missing(fid) => self.missing(*fid),
+        }
+    }
+
     pub(super) fn file(
         &mut self,
-        difference: Option<Difference>,
-        collection: &Collection,
-        needle: &ListedNeedle,
+        state: Option<&'static str>,
+        file: &ListedFile,
     ) -> io::Result<()> {
-        self.line(difference, collection, needle, None)
-    }
-
-    pub(super) fn deleted_file(
-        &mut self,
-        collection: &Collection,
-        needle: &ListedNeedle,
-        deleted: Ts,
-    ) -> io::Result<()> {
-        self.line(None, collection, needle, Some(deleted.0 / 1_000_000))
-    }
-
-    fn line(
-        &mut self,
-        difference: Option<Difference>,
-        collection: &Collection,
-        needle: &ListedNeedle,
-        deleted_ms: Option<u64>,
-    ) -> io::Result<()> {
-        let ListedNeedle { fid, size, stamp, name, mime, metadata, chunks, .. } = needle;
-        let state = difference.map(|difference| match difference {
-            Difference::Orphan => "orphan",
-            Difference::MissingChunk => "missing-chunk",
-        });
-        let written_ms = stamp.0 / 1_000_000;
+        let ListedFile {
+            fid,
+            collection,
+            size,
+            written,
+            deleted,
+            name,
+            mime,
+            metadata,
+            chunks,
+            ..
+        } = file;
+        let written_ms = wall_ms(*written);
+        let deleted_ms = deleted.map(wall_ms);
         if self.is_json {
             let collection = collection.as_str();
             let file = FileJson {
@@ -101,7 +88,7 @@ impl Output {
         writeln!(self.stdout, "{fid}\t{size}\t{time}\t{}\t{}", escaped(mime), escaped(name))
     }
 
-    pub(super) fn missing(&mut self, fid: Fid) -> io::Result<()> {
+    fn missing(&mut self, fid: Fid) -> io::Result<()> {
         if self.is_json {
             writeln!(self.stdout, "{}", json!({ "state": "missing", "fid": fid }))
         } else {

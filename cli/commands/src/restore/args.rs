@@ -9,7 +9,7 @@ use dulse_s3::check_bucket_name;
 use dulse_s3_gateway::import::from_backup::{KeyScope, ObjectTarget};
 use dulse_shared::{id::Fid, process::Exit};
 
-use super::fid_list::read_fids;
+use crate::files::with_listed_fids;
 
 /// Get an object, a prefix, a bucket or fids back from a backup.
 ///
@@ -26,14 +26,13 @@ pub struct RestoreDataArgs {
     /// One of s3://BUCKET/KEY, s3://BUCKET/PREFIX/ and s3://BUCKET, or any number of fids.
     #[arg(value_name = "TARGET", required_unless_present = "fids_file", value_parser = parse_target)]
     targets: Vec<Named>,
-    /// File with fids to restore, of at most 64 MiB: one to a line, or a CSV table with a column
-    /// named fid. Lines that begin with # are skipped.
+    /// File with fids, one to a line or in a CSV column named fid; - is standard input.
     #[arg(long, value_name = "FILE")]
     fids_file: Option<PathBuf>,
     /// The backup directory.
     #[arg(long, value_name = "DIR")]
     pub(super) from: PathBuf,
-    /// The generation to use: its number, or a date (UTC) or RFC 3339 time to select the last one
+    /// The generation to use: its number, or a date (UTC) or a time with its zone to select the last one
     /// up to then [default: the latest].
     #[arg(long, value_name = "WHEN")]
     pub(super) at: Option<At>,
@@ -75,7 +74,7 @@ pub(super) enum Target {
 }
 
 impl RestoreDataArgs {
-    pub(super) fn target(&self) -> Result<Target, Exit> {
+    pub(super) async fn target(&self) -> Result<Target, Exit> {
         let usage = |text: &str| Exit::Usage(text.to_owned());
         if let ([Named::Objects { target, has_final_slash }], None) =
             (&self.targets[..], &self.fids_file)
@@ -104,13 +103,7 @@ impl RestoreDataArgs {
                 "--to and --owner apply only to S3: a file returns under its own fid",
             ));
         }
-        if let Some(path) = &self.fids_file {
-            let listed = read_fids(path);
-            fids.extend(
-                listed
-                    .map_err(|cause| usage(&format!("cannot use {}: {cause}", path.display())))?,
-            );
-        }
+        let mut fids = with_listed_fids(&fids, self.fids_file.as_deref()).await?;
         let mut seen = HashSet::new();
         fids.retain(|fid| seen.insert(*fid));
         fids.sort_by_key(|fid| fid.volume);

@@ -12,7 +12,7 @@ use super::{
 
 impl RestoreDataArgs {
     pub async fn run(&self) -> Result<(), Exit> {
-        let target = self.target()?;
+        let target = self.target().await?;
         let source = Source::open(&self.from, self.at)?;
         if self.dry_run {
             eprintln!("this is a dry run: the lines below say what a run would do");

@@ -2,11 +2,9 @@
 
 mod args;
 mod command;
-mod fid_list;
 mod fids;
 mod objects;
 mod report;
 mod source;
 
 pub use args::RestoreDataArgs;
-pub(crate) use fid_list::parse_entry;

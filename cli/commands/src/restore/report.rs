@@ -8,9 +8,9 @@ use std::{
     io::Write,
 };
 
-use dulse_backup::directory::{GenerationInfo, time_text};
+use dulse_backup::directory::GenerationInfo;
 use dulse_s3_gateway::import::from_backup::{Amount, Omission, Outcome, RestoreReport};
-use dulse_shared::{id::Fid, size::ByteSize, terminal::escaped};
+use dulse_shared::{id::Fid, size::ByteSize, terminal::escaped, timestamp::time_text};
 use serde::Serialize;
 use serde_json::{Value, json};
 

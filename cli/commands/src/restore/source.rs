@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use dulse_backup::{
-    directory::{At, Generation, GenerationInfo, Listing, time_text},
+    directory::{At, Generation, GenerationInfo, Listing},
     rounds::{Kinship, kinship, prepare_to_read, require_inventory},
 };
 use dulse_cli_roles::flags::S3DataArgs;
@@ -11,6 +11,7 @@ use dulse_shared::{
     eprintln,
     process::{Exit, failed},
     shell::ShellCommand,
+    timestamp::time_text,
 };
 
 pub(super) struct Source {

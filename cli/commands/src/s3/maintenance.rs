@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, slice};
 
 use clap::Args;
-use dulse_backup::directory::inventory;
 use dulse_catalog::{changes::drop_all_slots, placement::DATA_LOSS_KEY};
 use dulse_cli_roles::{
     admin::{OrphanScanCounts, S3Data, with_progress},
@@ -160,7 +159,7 @@ impl Maintenance {
     }
 
     async fn volume_faults(&self) -> Result<VolumeFaults, Exit> {
-        let known = inventory(&self.0.client).await.map_err(failed)?;
+        let known = self.0.client.inventory().await.map_err(failed)?;
         let held: BTreeSet<VolumeId> =
             self.0.held_volumes().await?.iter().map(|(id, _)| *id).collect();
         let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());

@@ -1,61 +1,62 @@
-//! The flags and the steps of `dulse undelete`.
+//! The flags of `dulse undelete`, and its exit status.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use dulse_cli_roles::{
     admin::with_progress,
     flags::{AdminArgs, OutputArgs, parse_fid},
 };
+use dulse_client::{Event, Observer, UndeleteOptions};
 use dulse_shared::{
     eprintln,
-    id::{Fid, Ts},
+    id::{Collection, Fid},
     process::Exit,
+    timestamp::time_text,
 };
+use parking_lot::Mutex;
 
-use super::{
-    history::Findings,
-    plan::{FilePlan, Outcome, Selection, files_in, plan},
-    report::{Counts, Report},
-    search::Searcher,
-    writer::{Failure, Writer},
+use super::report::{Counts, Report};
+use crate::{
+    files::with_listed_fids,
+    observer::{Display, failure},
+    time_range::{GivenTime, parse_given_time, parse_time, require_order, wall_ms},
 };
-use crate::time_range::{GivenTime, TimeRange, parse_given_time, parse_time, stamp_text};
-
-/// How often a file is searched for again, after a vacuum has moved it or a write has failed.
-const MAX_RETRIES: u32 = 3;
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Bring back deleted or overwritten files under their fids.
 ///
-/// A fid gets its last version. With --since, every file that was deleted in that time gets what it held
-/// before. A file that exists is left as it is, so the command can be repeated. Exit code 1 if any file
-/// could not be brought back.
+/// A deleted fid gets its last version. With --since alone, so does every file that was deleted in that
+/// time. A file that exists is left as it is, so the command can be repeated. Exit code 1 if any file
+/// could not be brought back, or a named one has other content.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse undelete 3,01637037d6\n  \
     dulse undelete --since 2h --dry-run\n  \
-    dulse undelete --since 2027-01-05T12:00:00Z --until 2027-01-05T12:30:00Z --overwrite")]
+    dulse undelete 3,01637037d6 --overwrite --since 2027-01-05T12:00:00Z\n  \
+    dulse undelete --since 2027-01-05T12:00:00Z --until 2027-01-05T12:30:00Z --overwrite",
+    group = ArgGroup::new("files").args(["fids", "fids_file", "since"]).required(true).multiple(true))]
 pub struct UndeleteArgs {
     /// The fids, or the files' URLs.
-    #[arg(value_name = "FID", required_unless_present = "since", value_parser = parse_fid,
-        conflicts_with_all = ["since", "until", "overwrite"])]
+    #[arg(value_name = "FID", value_parser = parse_fid)]
     fids: Vec<Fid>,
-    /// Undo the deletes since then, in all collections: an age such as 2h, or a time in RFC 3339.
+    /// File with fids, one to a line or in a CSV column named fid; - is standard input.
+    #[arg(long, value_name = "FILE")]
+    fids_file: Option<PathBuf>,
+    /// Undo only the deletes in this collection; "" is the unnamed one.
+    #[arg(long)]
+    collection: Option<Collection>,
+    /// Undo the deletes since then: an age such as 2h, a date, or a time with its zone.
     #[arg(long, value_name = "TIME", value_parser = parse_given_time)]
     since: Option<GivenTime>,
     /// Undo only the deletes before then, and skip the files that have changed later.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    until: Option<Ts>,
-    /// Also undo overwrites. --since must then be a time. The replaced content can be undeleted in turn.
-    #[arg(long)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "since")]
+    until: Option<SystemTime>,
+    /// Also undo overwrites, so that each fid gets what it held at --since. That must then be a time, not
+    /// an age. The replaced content can be undeleted in turn.
+    #[arg(long, requires = "since")]
     overwrite: bool,
-    /// Go on although a server is down, deleted files were not kept, or not all files fit. A file may then
-    /// get another version than the one that you mean.
+    /// Go on although a server is down, deleted files were not kept, clocks are apart, or not all files fit.
+    /// A file may then get another version than the one that you mean.
     #[arg(long)]
     incomplete: bool,
     /// Print what would be restored, and change nothing.
@@ -67,159 +68,60 @@ pub struct UndeleteArgs {
     admin: AdminArgs,
 }
 
-/// The files that are to be tried again, each with what its first plan said.
-type Retries = BTreeMap<Fid, Retry>;
-
-struct Retry {
-    /// The stamps of the chosen version, and of the live one.
-    stamps: (Option<Ts>, Option<Ts>),
-    success: Outcome,
-    /// Why the last attempt failed.
-    message: String,
-}
-
-struct Run<'a> {
-    searcher: Searcher<'a>,
-    selection: Selection,
-    may_be_incomplete: bool,
-    report: RefCell<Report>,
-}
-
 impl UndeleteArgs {
     pub async fn run(self) -> Result<(), Exit> {
-        let range = TimeRange::new(self.since.map(|since| since.stamp), self.until)?;
+        let Self { collection, until, overwrite, incomplete, dry_run, .. } = self;
+        let since = self.since.map(|since| since.time);
+        require_order(since, until)?;
         // A later run with the same age could begin after the accident, and undo this run's writes.
-        if self.overwrite && self.since.is_some_and(|since| since.age.is_some()) {
-            let time = stamp_text(range.since);
+        if let Some(since) = self.since.filter(|since| overwrite && since.is_age) {
+            let time = time_text(wall_ms(since.time));
             return Err(Exit::Usage(format!(
                 "--overwrite needs a time, not an age: pass --since {time}"
             )));
         }
+        let fids = with_listed_fids(&self.fids, self.fids_file.as_deref()).await?;
         let client = self.admin.connect()?;
-        let searcher = Searcher::new(&client).await?;
-        let (findings, fids, doubts, selection) = if self.fids.is_empty() {
-            let findings = searcher.in_range(range).await?;
-            let fids = files_in(&findings, range);
-            let mut doubts = searcher.doubts_since(&findings, range.since);
-            if self
-                .since
-                .zip(findings.period)
-                .is_some_and(|(since, period)| since.elapsed() > period)
-            {
-                doubts
-                    .push("--since goes back further than the masters' --keep-deleted".to_owned());
-            }
-            (findings, fids, doubts, Selection::Range { range, may_overwrite: self.overwrite })
-        } else {
-            let fids: BTreeSet<Fid> = self.fids.iter().copied().collect();
-            let findings = searcher.of_fids(fids.clone()).await?;
-            let doubts = searcher.doubts_about(&findings, &fids);
-            (findings, fids, doubts, Selection::Last)
+        let report = Arc::new(Mutex::new(Report {
+            is_json: self.output.json,
+            total: 0,
+            counts: Counts::default(),
+        }));
+        let observer = observer(report.clone());
+        let options = UndeleteOptions {
+            fids,
+            collection,
+            since,
+            until,
+            overwrite,
+            incomplete,
+            dry_run,
+            observer,
         };
-        doubts.iter().for_each(|doubt| eprintln!("{doubt}"));
-        if !doubts.is_empty() && !self.incomplete {
-            let text = "the right version of a file may be hidden, so nothing was restored: remove the \
-                        causes above, or pass --incomplete";
-            return Err(Exit::Failed(text.to_owned()));
+        let progress = || report.lock().progress();
+        let result = with_progress(Box::pin(client.undelete(&options)), progress).await;
+
+        let report = report.lock();
+        if result.is_ok() || report.total > 0 {
+            report.summary(dry_run, result.as_ref().map_or(&[], |undeleted| &undeleted.doubts));
         }
-        let report = RefCell::new(Report { is_json: self.output.json, counts: Counts::default() });
-        let run = Run { searcher, selection, may_be_incomplete: self.incomplete, report };
-        let progress =
-            || format!("so far, of {} files: {}", fids.len(), run.report.borrow().counts);
-        let result =
-            with_progress(Box::pin(run.restore(findings, &fids, self.dry_run)), progress).await;
-        let report = run.report.into_inner();
-        report.summary(self.dry_run, &doubts);
-        result?;
-        if report.counts.differs > 0 {
-            eprintln!("what differs is left as it is: pass --overwrite to replace it");
+        result.map_err(|error| failure(error, "remove the causes above, or pass --incomplete"))?;
+        let Counts { differs, changed_later, failed, .. } = report.counts;
+        if differs > 0 {
+            eprintln!(
+                "what differs was overwritten, and is left as it is: to get the earlier content, pass --overwrite, \
+                 and a time before that in --since"
+            );
         }
-        if report.counts.failed == 0 { Ok(()) } else { Err(Exit::Reported) }
+        let has_missed_named = !options.fids.is_empty() && differs + changed_later > 0;
+        if failed > 0 || has_missed_named { Err(Exit::Reported) } else { Ok(()) }
     }
 }
 
-impl Run<'_> {
-    async fn restore(
-        &self,
-        findings: Findings,
-        fids: &BTreeSet<Fid>,
-        is_dry_run: bool,
-    ) -> Result<(), Exit> {
-        let mut plans = Vec::new();
-        for &fid in fids {
-            match plan(&findings, fid, self.selection) {
-                Ok(plan) => plans.push(plan),
-                Err(outcome) => self.note(fid, outcome),
-            }
-        }
-        if !self.may_be_incomplete
-            && let Some(server) =
-                Writer::new(&self.searcher, &findings).server_without_space(&plans).await
-        {
-            return Err(Exit::Failed(format!(
-                "{server} has too little space for all these files, so nothing was restored: free space \
-                 on its disk. --incomplete restores those that fit, but a vacuum may then drop the others"
-            )));
-        }
-        if is_dry_run {
-            plans.iter().for_each(|plan| self.note(plan.fid, plan.success()));
-            return Ok(());
-        }
-        let mut retries = self.write(&findings, plans, true).await;
-        for retry in 1..=MAX_RETRIES {
-            if retries.is_empty() {
-                break;
-            }
-            tokio::time::sleep(RETRY_PAUSE * retry).await;
-            let findings = self.searcher.of_fids(retries.keys().copied().collect()).await?;
-            let plans = self.plan_again(&findings, retries);
-            retries = self.write(&findings, plans, retry < MAX_RETRIES).await;
-        }
-        Ok(())
-    }
-
-    /// An upload since the first plan wins, even with --overwrite.
-    fn plan_again<'f>(&self, findings: &'f Findings, retries: Retries) -> Vec<FilePlan<'f>> {
-        let mut plans = Vec::new();
-        for (fid, Retry { stamps, success, message }) in retries {
-            match plan(findings, fid, self.selection) {
-                Ok(plan) if plan.stamps() == stamps => plans.push(plan),
-                // The server with the chosen version has failed, and another version must not take its place.
-                Ok(plan) if plan.live == stamps.1 => self.note(fid, Outcome::Failed(message)),
-                Ok(_) | Err(Outcome::Differs) => self.note(fid, Outcome::ChangedLater),
-                Err(Outcome::Unchanged) if findings.histories[&fid].is_live_as_before() => {
-                    self.note(fid, success);
-                }
-                Err(Outcome::Unchanged) => self.note(fid, Outcome::ChangedLater),
-                Err(Outcome::Failed(_)) => self.note(fid, Outcome::Failed(message)),
-                Err(outcome) => self.note(fid, outcome),
-            }
-        }
-        plans
-    }
-
-    async fn write(
-        &self,
-        findings: &Findings,
-        plans: Vec<FilePlan<'_>>,
-        may_retry: bool,
-    ) -> Retries {
-        let mut retries = Retries::new();
-        let mut report = |plan: &FilePlan<'_>, result| match result {
-            Ok(()) => self.note(plan.fid, plan.success()),
-            Err(Failure { is_transient: true, message }) if may_retry => {
-                retries.insert(
-                    plan.fid,
-                    Retry { stamps: plan.stamps(), success: plan.success(), message },
-                );
-            }
-            Err(Failure { message, .. }) => self.note(plan.fid, Outcome::Failed(message)),
-        };
-        Writer::new(&self.searcher, findings).write_all(plans, &mut report).await;
-        retries
-    }
-
-    fn note(&self, fid: Fid, outcome: Outcome) {
-        self.report.borrow_mut().file(fid, outcome);
-    }
+fn observer(report: Arc<Mutex<Report>>) -> Observer {
+    let display = Display::default();
+    Observer::new(move |event| match event {
+        Event::Undeleted { fid, outcome, total } => report.lock().file(fid, outcome, total),
+        event => display.show(event),
+    })
 }

@@ -2,14 +2,15 @@
 
 use std::{fmt, io::Write};
 
+use dulse_client::Outcome;
 use dulse_shared::{id::Fid, terminal::escaped};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::plan::Outcome;
-
 pub(super) struct Report {
     pub(super) is_json: bool,
+    /// The number of files, once the search has ended.
+    pub(super) total: u64,
     pub(super) counts: Counts,
 }
 
@@ -19,7 +20,7 @@ pub(super) struct Counts {
     replaced: u64,
     unchanged: u64,
     pub(super) differs: u64,
-    changed_later: u64,
+    pub(super) changed_later: u64,
     pub(super) failed: u64,
 }
 
@@ -35,7 +36,8 @@ impl fmt::Display for Counts {
 }
 
 impl Report {
-    pub(super) fn file(&mut self, fid: Fid, outcome: Outcome) {
+    pub(super) fn file(&mut self, fid: Fid, outcome: &Outcome, total: u64) {
+        self.total = total;
         let counts = &mut self.counts;
         let (count, word) = match outcome {
             Outcome::Restored => (&mut counts.restored, "restored"),
@@ -53,6 +55,13 @@ impl Report {
             json["message"] = json!(cause);
         }
         self.print(&line, &json);
+    }
+
+    pub(super) fn progress(&self) -> String {
+        match self.total {
+            0 => "searching for the deleted versions".to_owned(),
+            total => format!("so far, of {total} files: {}", self.counts),
+        }
     }
 
     pub(super) fn summary(&self, is_dry_run: bool, doubts: &[String]) {

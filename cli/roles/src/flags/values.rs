@@ -2,9 +2,10 @@
 
 use std::{num::NonZeroU64, path::PathBuf, time::Duration};
 
+use dulse_client::fid_list;
 use dulse_master::check_copies;
 use dulse_shared::{
-    id::{Fid, ParseFidError, ParseTtlError, ReplicaPlacement, Ttl},
+    id::{Fid, ParseTtlError, ReplicaPlacement, Ttl},
     net::public_url::HOST_PLACEHOLDER,
     size::{ByteSize, ParseByteSizeError},
     wire::DiskType,
@@ -40,9 +41,7 @@ pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
 
 /// Parses a fid, given alone or at the end of a URL.
 pub fn parse_fid(text: &str) -> Result<Fid, String> {
-    let name = text.trim().rsplit('/').next().unwrap_or_default();
-    let fid = name.split_once('.').map_or(name, |(fid, _extension)| fid);
-    fid.parse().map_err(|error: ParseFidError| error.to_string())
+    fid_list::parse_fid(text).map_err(|error| error.to_string())
 }
 
 /// The maximum length of a public URL's path, which every assignment and lookup repeats.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use dulse_backup::{
-    directory::{BackupDir, GENERATIONS, Generation, inventory},
+    directory::{BackupDir, GENERATIONS, Generation},
     rounds::{Contents, Restore, await_served},
 };
 use dulse_shared::{
@@ -78,7 +78,7 @@ impl InPlaceRestore {
         for (path, contents) in self.0 {
             tracing::info!("restoring the backup in {}", path.display());
             let restore = Restore::new(admin.cluster.connect()?, admin.catalog()?, contents);
-            while let Err(error) = inventory(&restore.client).await {
+            while let Err(error) = restore.client.inventory().await {
                 tracing::warn!("the restore is waiting for a leader: {error}");
                 sleep(LEADER_POLL_INTERVAL).await;
             }

@@ -35,7 +35,7 @@ use dulse_shared::{
 use super::{
     obstacle::{obstacles, type_changes},
     remaining::check_others,
-    saved_files::leave_gaps,
+    saved_files::{Copying, copy_saved_files},
 };
 use crate::commands::{
     colocation::{ShutdownEffect, departure},
@@ -364,7 +364,10 @@ async fn conclude(
             }
         }
     }
-    let remark = leave_gaps(cluster, peers, servers).await;
+    let Copying::Done { remark } = copy_saved_files(cluster, peers, servers).await else {
+        let summary = format!("draining {address}: copying its deleted files");
+        return Ok(CopiesChanged { left: 1, ..completed(summary) });
+    };
     let remark = remark.map(|remark| format!("; {remark}")).unwrap_or_default();
     let Some(files) = unrepaired else {
         return Ok(completed(match remaining {

@@ -1,4 +1,4 @@
-//! What the release has deleted or overwritten can be undeleted, its gaps are reported, and its chunked
+//! What the release has deleted or overwritten can be undeleted, its lapses are reported, and its chunked
 //! files are whole.
 //!
 //! `tests/fixtures/write_deleted.py` packs the cluster with the responses of the release.
@@ -95,9 +95,12 @@ impl Cluster {
     }
 
     /// The rows of `dulse ls`, ordered by fid.
-    fn list(&self, flags: &[&str]) -> Vec<Value> {
-        let output = self.succeed(&[&["ls", "--json"], flags].concat());
-        by_fid(output.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+    fn list(&self) -> Vec<Value> {
+        rows(self.succeed(&["ls", "--json"]).as_bytes())
+    }
+
+    fn is_finalized(&self) -> bool {
+        feature_level(self.master()) > LOWEST_LEVEL
     }
 
     fn verify_files(&self) {
@@ -109,12 +112,19 @@ impl Cluster {
         }
     }
 
-    /// Asserts that files read and list as the release left them, and that its gap is reported.
+    /// Asserts that files read and list as the release left them, and that its lapse is reported.
     fn verify_history(&self) {
         let History { erased_fid, since, listing, deleted_listing, .. } = &self.history;
         self.verify_files();
-        assert_same_rows(&self.list(&[]), &by_fid(listing.clone()));
-        let deleted = self.list(&["--deleted", "--since", since]);
+        assert_same_rows(&self.list(), &by_fid(listing.clone()));
+        // The release's files state no period, so after finalizing nothing proves that the list is complete.
+        let code = if self.is_finalized() { 1 } else { 0 };
+        let deleted = eventually("all deleted files are listed", LIMIT, || {
+            let words = ["ls", "--json", "--deleted", "--since", since];
+            let output = self.unpacked.admin(&self.master().master_address(), &words);
+            let is_settled = !String::from_utf8_lossy(&output.stderr).contains("not searched");
+            (is_settled && output.status.code() == Some(code)).then(|| rows(&output.stdout))
+        });
         assert_same_rows(&deleted, &by_fid(deleted_listing.clone()));
 
         for words in [&["undelete", erased_fid][..], &["ls", "--deleted"]] {
@@ -123,13 +133,14 @@ impl Cluster {
             let message = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
             assert!(message.contains("has not kept all files"), "{message}");
         }
-        eventually("the status names the gap", LIMIT, || {
+        eventually("the status names the lapse", LIMIT, || {
             ask(self.master(), "/cluster/health").to_string().contains("UNDELETE_GAP").then_some(())
         });
     }
 
     fn undelete_all(&mut self) {
-        let words = ["undelete", "--since", &self.history.since, "--overwrite"];
+        let mut words = vec!["undelete", "--since", &self.history.since, "--overwrite"];
+        words.extend(self.is_finalized().then_some("--incomplete"));
         let output = self.unpacked.succeed(&self.master().master_address(), &words);
         assert!(output.contains("5 restored, 3 replaced"), "{output}");
         for (fid, content) in &self.history.originals {
@@ -148,8 +159,14 @@ impl Cluster {
         self.expected.files.values_mut().for_each(|content| *content = None);
         self.history.chunked.values_mut().for_each(|file| file.is_deleted = true);
         self.verify_files();
-        eventually("nothing is listed", LIMIT, || self.list(&[]).is_empty().then_some(()));
+        eventually("nothing is listed", LIMIT, || self.list().is_empty().then_some(()));
     }
+}
+
+fn rows(json_lines: &[u8]) -> Vec<Value> {
+    by_fid(
+        serde_json::Deserializer::from_slice(json_lines).into_iter().map(Result::unwrap).collect(),
+    )
 }
 
 fn by_fid(mut rows: Vec<Value>) -> Vec<Value> {

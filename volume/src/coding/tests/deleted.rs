@@ -3,7 +3,12 @@
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bytes::Bytes;
-use dulse_shared::{clock::Clock, id::Ts, wire::CodingStage};
+use dulse_shared::{
+    clock::Clock,
+    id::Ts,
+    protocol::undelete::Period,
+    wire::{CodingStage, FeatureLevel},
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::runtime::Runtime;
 
@@ -17,7 +22,7 @@ use crate::{
         base::base_of,
         compact::{CompactionError, Output, Saving, rewrite},
         deleted::{EndedVersion, EndedVersions, SavedVersions},
-        log::{PutCondition, Write, WriteError, Written, close, enqueue_if},
+        log::{PutCondition, Write, WriteError, Written, begin_period, close, enqueue_if},
         records::RecordReader,
         volume::Volume,
     },
@@ -30,32 +35,51 @@ const PERIOD: Duration = Duration::from_secs(72 * 3600);
 const KEYS: std::ops::Range<u64> = 10..18;
 const SEEDS: u64 = 120;
 
-/// The data of each version that the replica or a saved file has, with the earliest stamp of its end.
-fn kept(volume: &Volume) -> BTreeMap<Bytes, Ts> {
-    let mut kept = BTreeMap::new();
-    let mut add = |records: &RecordReader, version: EndedVersion| {
+/// The data of each version, with the earliest stamp of its end.
+type Versions = BTreeMap<Bytes, Ts>;
+
+fn add(versions: &mut Versions, data: Bytes, ended: Ts) {
+    versions.entry(data).and_modify(|known| *known = ended.min(*known)).or_insert(ended);
+}
+
+/// The period and the versions of the replica, and then of each saved file.
+fn files(volume: &Volume) -> Vec<(Option<Period>, Versions)> {
+    let read = |versions: &mut Versions, records: &RecordReader, version: EndedVersion| {
         let mut record = vec![0; record_len(version.size, CURRENT_VERSION) as usize];
         read_exact_at(&*records.dat, &mut record, version.offset).unwrap();
         let is_own = version.offset >= records.own_from;
         let needle = Needle::decode(record.into(), CURRENT_VERSION, is_own).unwrap();
         let ended = version.ended.unwrap();
         if ended > Ts(0) {
-            kept.entry(needle.data)
-                .and_modify(|known: &mut Ts| *known = ended.min(*known))
-                .or_insert(ended);
+            add(versions, needle.data, ended);
         }
     };
-    let mut versions = EndedVersions::of(volume).unwrap();
-    while let Some(batch) = versions.next_batch(&|_| true).unwrap() {
-        batch.into_iter().for_each(|version| add(&versions.records, version));
+    let mut replica = EndedVersions::of(volume).unwrap();
+    let mut versions = Versions::new();
+    while let Some(batch) = replica.next_batch(&|_| true).unwrap() {
+        batch.into_iter().for_each(|version| read(&mut versions, &replica.records, version));
     }
+    let mut files = vec![(
+        replica.period_start.map(|after| Period { after, until: Period::PRESENT }),
+        versions,
+    )];
     for file in volume.dir().trash().saved_files().unwrap() {
         let file = volume.dir().files().open(&file.path, OpenMode::Read).unwrap();
         let mut saved = SavedVersions::open(file).unwrap();
+        let mut versions = Versions::new();
         while let Some(version) = saved.next_version().unwrap() {
-            add(&saved.records, version);
+            read(&mut versions, &saved.records, version);
         }
+        files.push((saved.period, versions));
     }
+    files
+}
+
+/// The versions that the replica or a saved file has.
+fn kept(volume: &Volume) -> Versions {
+    let mut kept = Versions::new();
+    let all = files(volume).into_iter().flat_map(|(_, versions)| versions);
+    all.for_each(|(data, ended)| add(&mut kept, data, ended));
     kept
 }
 
@@ -82,6 +106,7 @@ struct Model {
     ended: BTreeMap<Bytes, (u64, Option<Ts>)>,
     base: Option<BaseReader>,
     was_short_of_space: bool,
+    level: FeatureLevel,
 }
 
 impl Model {
@@ -103,6 +128,8 @@ impl Model {
         let shared = &rig.volume.shared;
         shared.retention.assume(PERIOD);
         shared.clock_trust.heard("the master", self.now_ns);
+        shared.retention.follow_level(self.level);
+        begin_period(&rig.volume);
     }
 
     /// Purges as a server does, with a clock that is right, ahead or behind.
@@ -184,9 +211,9 @@ impl Model {
     /// Returns the number of versions that were verified.
     fn verify(&mut self, rig: &Rig<'_>, seed: u64) -> usize {
         let kept = kept(&rig.volume);
-        let gaps = rig.volume.dir().trash().gaps().unwrap();
-        assert!(gaps.len() <= usize::from(self.was_short_of_space), "seed {seed}: {gaps:?}");
-        let lost_until = gaps.first().map_or(0, |gap| gap.at.0);
+        let lapses = rig.volume.dir().trash().lapses().unwrap();
+        assert!(lapses.len() <= usize::from(self.was_short_of_space), "seed {seed}: {lapses:?}");
+        let lost_until = lapses.first().map_or(0, |lapse| lapse.at.0);
         let oldest_ns = (self.now_ns - PERIOD.as_nanos() as u64).max(lost_until);
         let mut verified = 0;
         for (data, (ended_ns, reported)) in
@@ -203,10 +230,28 @@ impl Model {
             );
             verified += 1;
         }
+        self.verify_periods(&rig.volume, seed);
         assert!(self.live.values().all(|data| !kept.contains_key(data)), "seed {seed}");
         let is_live = |number: &u64| rig.volume.locate(key(*number)).is_some();
         assert!(KEYS.filter(is_live).eq(self.live.keys().copied()), "seed {seed}");
         verified
+    }
+
+    /// Each file must have every version that ended in its period.
+    fn verify_periods(&self, volume: &Volume, seed: u64) {
+        let files = files(volume);
+        assert_eq!(files[0].0.is_some(), self.level == FeatureLevel::PERIODS, "seed {seed}");
+        for (Period { after, until }, versions) in
+            files.iter().filter_map(|(period, it)| Some(((*period)?, it)))
+        {
+            for (data, (_, stamp)) in &self.ended {
+                let is_inside = stamp.is_some_and(|stamp| after < stamp && stamp <= until);
+                assert!(
+                    !is_inside || versions.contains_key(data),
+                    "seed {seed}: a period is false"
+                );
+            }
+        }
     }
 
     fn erase(&self, rig: &Rig<'_>, seed: u64) {
@@ -229,7 +274,7 @@ impl Model {
 }
 
 #[test]
-fn each_version_within_the_period_is_kept_unless_a_gap_says_otherwise() {
+fn each_recent_version_is_kept_unless_a_lapse_says_otherwise() {
     let runtime = Runtime::new().unwrap();
     let mut verified = 0;
     for seed in 0..SEEDS {
@@ -241,6 +286,7 @@ fn each_version_within_the_period_is_kept_unless_a_gap_says_otherwise() {
             ended: BTreeMap::new(),
             base: None,
             was_short_of_space: false,
+            level: if seed % 3 == 0 { FeatureLevel::LOWEST } else { FeatureLevel::PERIODS },
         };
         model.pass(&rig, HOUR);
         for _ in 0..14 {
@@ -274,7 +320,7 @@ fn a_coded_volume_takes_a_restored_needle_only_between_conversions() {
 }
 
 #[test]
-fn a_vacuum_that_cannot_save_is_postponed_or_leaves_a_gap() {
+fn a_vacuum_that_cannot_save_is_postponed_or_records_a_lapse() {
     let runtime = Runtime::new().unwrap();
     let rig = Rig::new(&runtime, 1);
     rig.volume.shared.retention.assume(PERIOD);
@@ -286,9 +332,9 @@ fn a_vacuum_that_cannot_save_is_postponed_or_leaves_a_gap() {
     let trash = rig.volume.dir().trash();
 
     assert!(matches!(vacuum(Saving::Required), Err(CompactionError::Postponed(_))));
-    assert_eq!((kept(&rig.volume).len(), trash.gaps().unwrap().len()), (2, 0));
+    assert_eq!((kept(&rig.volume).len(), trash.lapses().unwrap().len()), (2, 0));
     vacuum(Saving::IfPossible).unwrap();
-    assert_eq!((kept(&rig.volume).len(), trash.gaps().unwrap().len()), (0, 1));
+    assert_eq!((kept(&rig.volume).len(), trash.lapses().unwrap().len()), (0, 1));
 }
 
 #[test]
@@ -307,7 +353,49 @@ fn an_automatic_vacuum_does_not_purge_saved_files_for_its_own_space() {
 
     assert!(matches!(vacuum(Saving::Required), Err(CompactionError::Postponed(_))));
     let trash = rig.volume.dir().trash();
-    assert_eq!((trash.saved_files().unwrap().len(), trash.gaps().unwrap().len()), (1, 0));
+    assert_eq!((trash.saved_files().unwrap().len(), trash.lapses().unwrap().len()), (1, 0));
+}
+
+/// Returns the path of the only saved file.
+fn assert_is_fixture(rig: &Rig<'_>, name: &str) -> std::path::PathBuf {
+    let path = rig.volume.dir().trash().saved_files().unwrap().remove(0).path;
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(name);
+    if !fixture.exists() {
+        std::fs::write(&fixture, rig.disk.contents(&path).unwrap()).unwrap();
+    } // ONCE
+    assert!(rig.disk.contents(&path).unwrap() == std::fs::read(fixture).unwrap());
+    path
+}
+
+#[test]
+fn a_saved_file_with_a_period_keeps_its_format_and_loses_its_period_to_damage() {
+    let runtime = Runtime::new().unwrap();
+    let rig = Rig::new(&runtime, 1);
+    rig.volume.compact(&mut |_| true).unwrap();
+    rig.volume.shared.retention.assume(PERIOD);
+    rig.volume.shared.retention.follow_level(FeatureLevel::PERIODS);
+    begin_period(&rig.volume);
+    for data in ["draft", "final"] {
+        restore(&rig, 7, &data.into()).unwrap();
+    }
+    rig.delete(7, COOKIE).unwrap();
+    rig.volume.compact(&mut |_| true).unwrap();
+    let path = assert_is_fixture(&rig, "saved-file-2.bin");
+    let open = || {
+        SavedVersions::open(rig.volume.dir().files().open(&path, OpenMode::Read).unwrap()).unwrap()
+    };
+    let mut saved = open();
+    let [draft, last] = [(); 2].map(|()| saved.next_version().unwrap().unwrap());
+    assert_eq!([draft.is_overwritten, last.is_overwritten], [true, false]);
+    assert_eq!(saved.period.map(|period| period.until), last.ended);
+
+    let intact = rig.disk.contents(&path).unwrap();
+    let flipped = (8..48)
+        .map(|at| Vec::from_iter(intact.iter().zip(0..).map(|(byte, n)| byte ^ u8::from(n == at))));
+    for damaged in flipped.chain([intact[..last.offset as usize].to_vec()]) {
+        rig.disk.put(&path, damaged);
+        assert_eq!(open().period, None);
+    }
 }
 
 #[test]
@@ -316,8 +404,6 @@ fn a_saved_file_keeps_its_format() {
     let rig = Rig::new(&runtime, 1);
     rig.volume.shared.retention.assume(PERIOD);
     rig.volume.compact(&mut |_| true).unwrap();
-    let path = rig.volume.dir().trash().saved_files().unwrap().remove(0).path;
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/saved-file-1.bin");
-    assert!(rig.disk.contents(&path).unwrap() == std::fs::read(fixture).unwrap());
+    assert_is_fixture(&rig, "saved-file-1.bin");
     assert_eq!(kept(&rig.volume).into_keys().collect::<Vec<_>>(), [vec![1; 3_000]]);
 }

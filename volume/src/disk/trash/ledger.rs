@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -15,14 +16,14 @@ use std::{
 
 use dulse_shared::{
     clock::BootTime,
-    id::VolumeId,
+    id::{Ts, VolumeId},
     protocol::erase::{TrashEntry, TrashKind},
     wire::ShardId,
 };
 use parking_lot::Mutex;
 
 use super::{
-    Trash,
+    SavedFile, Trash,
     purge::{Entry, Purge},
 };
 use crate::disk::{OpenMode, ShardFile};
@@ -39,8 +40,10 @@ pub(crate) struct TrashLedger {
     purgeable_bytes: AtomicU64,
     /// The volumes that have a replica or a truncated tail here, as of the last recount.
     volumes: Mutex<BTreeSet<VolumeId>>,
-    /// The volumes that have a gap here, as of the last recount.
-    gaps: Mutex<BTreeSet<VolumeId>>,
+    /// The volumes that have a lapse here, as of the last recount.
+    lapses: Mutex<BTreeSet<VolumeId>>,
+    /// The saved files, as of the last call of [`Self::saved_files`].
+    saved_paths: Mutex<BTreeMap<(VolumeId, Ts), PathBuf>>,
     is_abandoned: AtomicBool,
     /// Discarded shards that are kept open for readers, keyed by their names in the trash. A purge
     /// closes them, or it would free nothing.
@@ -50,8 +53,18 @@ pub(crate) struct TrashLedger {
 impl TrashLedger {
     pub(in crate::disk) fn new(trash: Trash) -> Self {
         let (moving, sizes, purgeable_bytes, is_abandoned, open_shards) = Default::default();
-        let (volumes, gaps) = Default::default();
-        Self { trash, moving, sizes, purgeable_bytes, volumes, gaps, is_abandoned, open_shards }
+        let (volumes, lapses, saved_paths) = Default::default();
+        Self {
+            trash,
+            moving,
+            sizes,
+            purgeable_bytes,
+            volumes,
+            lapses,
+            saved_paths,
+            is_abandoned,
+            open_shards,
+        }
     }
 
     /// The volumes whose records a repair may find in this trash. It does not wait for the disk.
@@ -60,8 +73,21 @@ impl TrashLedger {
     }
 
     /// The volumes whose deleted files are not all kept. It does not wait for the disk.
-    pub(crate) fn gaps(&self) -> BTreeSet<VolumeId> {
-        self.gaps.lock().clone()
+    pub(crate) fn lapses(&self) -> BTreeSet<VolumeId> {
+        self.lapses.lock().clone()
+    }
+
+    /// Lists the saved files, and remembers them for [`Self::saved_path`].
+    pub(crate) fn saved_files(&self) -> io::Result<Vec<SavedFile>> {
+        let files = self.trash.saved_files()?;
+        let paths = files.iter().map(|file| ((file.volume.id, file.at), file.path.clone()));
+        *self.saved_paths.lock() = paths.collect();
+        Ok(files)
+    }
+
+    /// The path of a saved file that was listed. It does not wait for the disk.
+    pub(crate) fn saved_path(&self, volume: VolumeId, at: Ts) -> Option<PathBuf> {
+        self.saved_paths.lock().get(&(volume, at)).cloned()
     }
 
     pub(crate) fn purgeable_bytes(&self) -> u64 {
@@ -111,7 +137,7 @@ impl TrashLedger {
             entries.filter_map(Entry::volume).collect()
         };
         *self.volumes.lock() = volumes_with(&[TrashKind::Replica, TrashKind::Torn]);
-        *self.gaps.lock() = volumes_with(&[TrashKind::Gap]);
+        *self.lapses.lock() = volumes_with(&[TrashKind::Lapse]);
         let entries = entries.into_iter().filter(Entry::is_purgeable);
         let size_of = |name: &str| {
             let file = self.trash.disk.open(&self.trash.path.join(name), OpenMode::Read);
@@ -140,7 +166,7 @@ impl TrashLedger {
     pub(crate) fn list(&self) -> io::Result<Vec<TrashEntry>> {
         let _moving = self.moving.lock();
         let entries = self.trash.entries()?.into_iter();
-        let listed = entries.filter(|entry| entry.kind != TrashKind::Gap).filter_map(|entry| {
+        let listed = entries.filter(|entry| entry.kind != TrashKind::Lapse).filter_map(|entry| {
             Some(TrashEntry {
                 volume: entry.volume()?,
                 kind: entry.kind,

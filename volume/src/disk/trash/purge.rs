@@ -1,7 +1,7 @@
 //! The only place where anything in the trash is removed permanently.
 //!
 //! A deleted volume or shard stays a day, in case the deletion was a mistake. A torn tail stays a
-//! month, as evidence of what went wrong. A saved file or a gap stays for `--keep-deleted`. When the disk
+//! month, as evidence of what went wrong. A saved file or a lapse stays for `--keep-deleted`. When the disk
 //! needs the space they go earlier: shards, then deleted volumes, then saved files, then torn tails older
 //! than a day, each kind oldest first. Files that dulse did not name are never removed.
 
@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use dulse_shared::{id::VolumeId, protocol::erase::TrashKind};
 
-use super::{GAP, SAVED, SHARD, TORN, Trash, TrashFileName};
+use super::{LAPSE, SAVED, SHARD, TORN, Trash, TrashFileName};
 
 /// How long a deleted volume is kept while there is free space.
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
@@ -31,7 +31,7 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purge {
     Due,
-    /// Before their time, so that a saved file leaves a gap.
+    /// Before their time, so that a saved file becomes a lapse.
     Early,
 }
 
@@ -59,7 +59,7 @@ impl Trash {
                 SHARD => TrashKind::Shard,
                 TORN => TrashKind::Torn,
                 SAVED => TrashKind::Saved,
-                GAP => TrashKind::Gap,
+                LAPSE => TrashKind::Lapse,
                 _ => TrashKind::Replica,
             };
             grouped.entry((kind, since_ns, what)).or_default().push(name.clone());
@@ -76,11 +76,11 @@ impl Trash {
     ) -> io::Result<Vec<String>> {
         let mut removed = Vec::new();
         for entry in entries {
-            let leaves_gap = entry.kind == TrashKind::Saved && purge == Purge::Early;
-            let gap_of = entry.volume().filter(|_| leaves_gap);
+            let is_lapse = entry.kind == TrashKind::Saved && purge == Purge::Early;
+            let lapse_of = entry.volume().filter(|_| is_lapse);
             for name in entry.names {
-                match gap_of {
-                    Some(volume) => self.replace_by_gap(&name, volume)?,
+                match lapse_of {
+                    Some(volume) => self.replace_by_lapse(&name, volume)?,
                     None => self.disk.remove(&self.path.join(&name))?,
                 }
                 removed.push(name);
@@ -114,7 +114,7 @@ impl Entry {
         let age = Duration::from_nanos(now_ns.saturating_sub(self.since_ns));
         match self.kind {
             TrashKind::Shard | TrashKind::Replica => age >= KEEP_VOLUME || is_low(),
-            TrashKind::Saved | TrashKind::Gap => age >= keep_deleted,
+            TrashKind::Saved | TrashKind::Lapse => age >= keep_deleted,
             TrashKind::Torn => age >= KEEP_EVIDENCE || (age >= KEEP_EVIDENCE_WHEN_LOW && is_low()),
         }
     }

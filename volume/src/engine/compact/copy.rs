@@ -58,6 +58,8 @@ pub(super) struct Copy<'a> {
     pub(super) expired: u64,
     own_from: Option<u64>,
     pub(super) deleted: DeletedKeys,
+    /// The start of the new file's period.
+    pub(super) kept_after: Option<Ts>,
     /// The offset up to which the old file has been copied. `copied_index` is the matching log
     /// index.
     pub(super) copied_to: u64,
@@ -137,6 +139,7 @@ impl<'a> Copy<'a> {
             expired: 0,
             own_from: None,
             deleted: DeletedKeys { floor: volume.published().deleted.floor, kept_tombstones: 0 },
+            kept_after: None,
             copied_to,
             copied_index: index,
             is_primary,
@@ -160,7 +163,14 @@ impl<'a> Copy<'a> {
         let checkpoint = Checkpoint::covering(self.len, index, &self.idx, &counters, last_ts);
         let revision = self.superblock.compaction_revision;
         let own_from = self.own_from.unwrap_or(self.len);
-        FileFacts { revision, own_from, log: self.log, checkpoint, deleted: self.deleted }
+        FileFacts {
+            revision,
+            own_from,
+            log: self.log,
+            checkpoint,
+            deleted: self.deleted,
+            kept_after: self.kept_after,
+        }
     }
 
     /// Starts the log at the end of the new file. The records from `start` on were made by this

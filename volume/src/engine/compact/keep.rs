@@ -1,11 +1,13 @@
-//! The step of a compaction that keeps deleted files: it saves them, or leaves a gap, or postpones the
+//! The step of a compaction that keeps deleted files: it saves them, or records a lapse, or postpones the
 //! compaction.
 
 use std::path::PathBuf;
 
+use dulse_shared::id::Ts;
+
 use super::error::CompactionError;
 use crate::engine::{
-    deleted::{SaveError, check_space, leave_gap, save},
+    deleted::{SaveError, Saved, check_space, record_lapse, save},
     volume::Volume,
 };
 
@@ -51,22 +53,25 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    /// Saves the ended versions before the offset `end`. The live ones must have been copied, because
-    /// a version that ends during that copy may be dropped too.
+    /// Saves the ended versions, and returns the start of the new file's period. The live ones must have
+    /// been copied, because a version that ends during that copy may be dropped too.
     pub(super) fn keep(
         &mut self,
-        end: u64,
         pace: &mut dyn FnMut(u64) -> bool,
-    ) -> Result<(), CompactionError> {
-        match self.obstacle.take().map_or_else(|| save(self.volume, end, pace), Err) {
-            Ok(saved_file) => self.saved_file = saved_file,
+    ) -> Result<Option<Ts>, CompactionError> {
+        let saved = match self.obstacle.take().map_or_else(|| save(self.volume, pace), Err) {
+            Ok(saved) => saved,
             Err(SaveError::Stopped) => return Err(CompactionError::Stopped),
             Err(error) if self.saving == Saving::Required => {
                 return Err(CompactionError::Postponed(error.to_string()));
             }
-            Err(error) => leave_gap(self.volume, &error)?,
-        }
-        Ok(())
+            Err(error) => {
+                record_lapse(self.volume, &error)?;
+                Saved::nothing(self.volume)
+            }
+        };
+        self.saved_file = saved.path;
+        Ok(saved.kept_after)
     }
 
     /// Removes the saved file of a compaction that has left the volume as it was.

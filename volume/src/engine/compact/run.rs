@@ -205,7 +205,7 @@ fn copy_and_swap(
         Output::Stub(base) => copy.take_base(base)?,
     }
     copy.keep_tombstones(pace)?;
-    keeper.keep(copy.copied_to, pace)?;
+    copy.kept_after = keeper.keep(pace)?;
     let mut rounds = 0;
     // Loop, because `announce` takes several syncs, during which much may be written.
     let (mut log, stopped_at) = loop {

@@ -66,6 +66,8 @@ impl Copy<'_> {
         log.checkpoint = log.next.take().map_or(facts.checkpoint, |next| next.checkpoint);
         log.sidecar_is_unknown = true;
         log.start = facts.log;
+        log.kept_after = facts.kept_after;
+        log.begin_period(self.volume);
         log.replica.step(Event::Compacted { begin: facts.log.index }, &mut Vec::new());
         self.volume.scrubbed.keep_revision(facts.revision);
         // Every live needle of the new file was verified.

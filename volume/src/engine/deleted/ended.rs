@@ -37,6 +37,8 @@ pub(crate) struct EndedVersion {
     /// The stamp of the delete or overwrite. It is 0 if that was long ago, or by another program, and
     /// `None` if its record cannot be read.
     pub(crate) ended: Option<Ts>,
+    /// Whether an overwrite is known to have ended it.
+    pub(crate) is_overwritten: bool,
 }
 
 /// The versions that had ended when this value was made, in the order of the index.
@@ -50,13 +52,16 @@ pub(crate) struct EndedVersions<'a> {
     /// The rows of the last pass that are in no batch yet, each with its successor.
     pairs: VecDeque<(IndexRow, Option<IndexRow>)>,
     ends: RecordReader,
+    /// The stamp after which the replica had every ended version, if it states one.
+    pub(crate) period_start: Option<Ts>,
     /// A reader for the versions' records.
     pub(crate) records: RecordReader,
 }
 
 impl<'a> EndedVersions<'a> {
     pub(crate) fn of(volume: &'a Volume) -> io::Result<Self> {
-        let log = volume.log();
+        let mut log = volume.log();
+        log.begin_period(volume);
         if log.idx_is_broken {
             return Err(io::Error::other("the volume's index file is incomplete"));
         }
@@ -74,6 +79,7 @@ impl<'a> EndedVersions<'a> {
             idx_len: if has_garbage { log.idx.len() } else { 0 },
             position: 0,
             pairs: VecDeque::new(),
+            period_start: log.period_start(volume),
             ends: reader(TOMBSTONE_READ_BYTES),
             records: reader(VERSION_READ_BYTES),
         })
@@ -93,10 +99,12 @@ impl<'a> EndedVersions<'a> {
         let pairs: Vec<_> = self.pairs.drain(..self.pairs.len().min(BATCH_VERSIONS)).collect();
         // A version without a successor has ended since this value was made.
         let ended = pairs.into_iter().filter_map(|(row, successor)| {
-            let ended = self.stamp_of(successor?);
+            let successor = successor?;
+            let ended = self.stamp_of(successor);
+            let is_overwritten = successor.size != RowSize::Tombstone;
             let offset = row.offset.as_bytes();
             let size = row.size.body_len();
-            Some(EndedVersion { key: row.key, offset, size, ended })
+            Some(EndedVersion { key: row.key, offset, size, ended, is_overwritten })
         });
         Ok(Some(ended.collect()))
     }

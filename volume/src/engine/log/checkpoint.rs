@@ -102,6 +102,7 @@ fn adopt_config(
     let was_foreign = volume.is_foreign();
     let before = std::mem::replace(&mut log.config, config.clone().into());
     (log.cluster, log.configured_at) = (cluster, Some(now));
+    log.begin_period(volume);
     let event = Event::Configured(Box::new(config.clone()));
     let stepped = log.step(event, volume, &Payload::Nothing).map_err(io::Error::other);
     let accepted = stepped.and_then(|()| {
@@ -186,7 +187,14 @@ impl Log {
         let published = volume.published();
         let revision = published.revision;
         let own_from = published.own_from;
-        FileFacts { revision, own_from, log: self.start, checkpoint, deleted: published.deleted }
+        FileFacts {
+            revision,
+            own_from,
+            log: self.start,
+            checkpoint,
+            deleted: published.deleted,
+            kept_after: self.kept_after,
+        }
     }
 
     /// Syncs the index file. A failed sync may have lost rows that the page cache still shows, so

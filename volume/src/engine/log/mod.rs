@@ -29,6 +29,7 @@ mod index_file;
 mod last_sector;
 mod outbox;
 mod pending;
+mod period;
 mod progress;
 mod queue;
 mod repair;
@@ -59,6 +60,7 @@ pub(crate) use self::{
     follow::{LogGap, LogPage, LogPosition, follow},
     increment::{Committed, Increment, Tolerance},
     index_file::surviving_rows,
+    period::begin_period,
     progress::report_receiving,
     repair::{is_current_for, locate_copy},
     thread::enqueue_if,

@@ -61,6 +61,9 @@ pub struct FileFacts {
     /// What the file's compactions have done with tombstones. It is absent below feature level 10.
     #[serde(default, skip_serializing_if = "DeletedKeys::is_empty")]
     pub deleted: DeletedKeys,
+    /// The file has every version that ended after this stamp. It is absent below feature level 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_after: Option<Ts>,
 }
 
 impl FileFacts {
@@ -267,6 +270,7 @@ mod tests {
             log,
             checkpoint,
             deleted: DeletedKeys::default(),
+            kept_after: None,
         };
         let mut sidecar = Sidecar::new(ClusterId::from(9), config, file);
         sidecar.history.begin(Epoch(1), LogIndex(0));
@@ -318,6 +322,17 @@ mod tests {
         );
         let mut expected = sidecar();
         expected.file.deleted = DeletedKeys { floor: 4711, kept_tombstones: 2 };
+        assert_eq!(expected.encode().unwrap(), bytes);
+        assert_eq!(Sidecar::decode(&bytes), Found::Sidecar(Box::new(expected)));
+    }
+
+    #[test]
+    fn the_period_keeps_its_format() {
+        let bytes = with_checksum(
+            include_str!("../../../../tests/fixtures/sidecar-period-1.json").trim_end(),
+        );
+        let mut expected = sidecar();
+        expected.file.kept_after = Some(Ts(1_799_452_800_000_000_000));
         assert_eq!(expected.encode().unwrap(), bytes);
         assert_eq!(Sidecar::decode(&bytes), Found::Sidecar(Box::new(expected)));
     }

@@ -68,6 +68,7 @@ impl Snapshot {
                 log: log.start,
                 checkpoint,
                 deleted: published.deleted,
+                kept_after: log.kept_after,
             },
             log: log.replica.log().clone(),
             mended: log.repaired_records,

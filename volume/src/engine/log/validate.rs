@@ -55,6 +55,8 @@ impl Batch {
         log: &mut Log,
         writes: Vec<(Write, Option<PutCondition>)>,
     ) -> (Self, Vec<Result<Written, WriteError>>) {
+        // The volume may have been created while the feature level was being raised.
+        log.begin_period(volume);
         let mut batch = Self {
             end: log.end,
             records: Vec::with_capacity(writes.len()),
@@ -100,8 +102,8 @@ impl Batch {
         self.waits[index] = existing.is_some_and(|existing| !existing.is_committed);
         let appended = log.replica.log().end.after(self.records.len() as u64);
         let uncommitted = appended.0.saturating_sub(log.replica.committed().0);
-        let ts =
-            stamp_after(Ts::next(wall_ns_for(volume, &write, existing), log.last_ts), uncommitted);
+        let last = log.last_ts.max(log.kept_after.unwrap_or_default());
+        let ts = stamp_after(Ts::next(wall_ns_for(volume, &write), last), uncommitted);
         let (bytes, size, cookie, written) = match write {
             Write::Put(needle) => {
                 check_cookie(volume, existing, needle.cookie, is_restore)?;
@@ -209,12 +211,11 @@ fn is_corrupt(volume: &Volume, key: NeedleKey, existing: ExistingVersion) -> boo
 
 /// The time with which to stamp a write. A needle's TTL runs from it, and so does the time for which a
 /// deleted or overwritten version is kept. A slow clock must shorten neither.
-fn wall_ns_for(volume: &Volume, write: &Write, existing: Option<ExistingVersion>) -> u64 {
+fn wall_ns_for(volume: &Volume, write: &Write) -> u64 {
+    let trust = &volume.shared.clock_trust;
     match write {
-        Write::Put(needle) if needle.meta.ttl.duration().is_none() && existing.is_none() => {
-            volume.clock().wall_ns()
-        }
-        _ => volume.shared.clock_trust.ttl_start_ns(),
+        Write::Put(needle) if !needle.meta.ttl.is_none() => trust.ttl_start_ns(),
+        _ => trust.stamp_ns(),
     }
 }
 

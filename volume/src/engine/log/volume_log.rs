@@ -60,6 +60,8 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) checkpointed_at: BootTime,
     /// When a master last sent the configuration.
     pub(in crate::engine) configured_at: Option<BootTime>,
+    /// The start of the replica's [period](super::period), as its sidecar has it.
+    pub(in crate::engine) kept_after: Option<Ts>,
     /// Whether the TTL of every needle has passed.
     pub(in crate::engine) has_expired: bool,
     /// The number of records that were repaired in place since the volume was opened.

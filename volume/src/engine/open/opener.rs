@@ -9,7 +9,7 @@ use std::{
 
 use dulse_shared::{
     disk::DiskFailure,
-    id::{ClusterId, LogIndex},
+    id::{ClusterId, LogIndex, Ts},
     protocol::{
         marks::{Mark, VolumeMark},
         replicas::OF_OTHER_CLUSTER,
@@ -290,7 +290,9 @@ impl Opener {
         disk.sync_dir(dir)?;
         let checkpoint = Checkpoint { dat_len: first, ..Checkpoint::default() };
         let log = LogStart { offset: first, index: LogIndex::default() };
-        let facts = FileFacts { own_from: first, log, checkpoint, ..FileFacts::default() };
+        let kept_after = self.shared.retention.states_periods().then_some(Ts::default());
+        let facts =
+            FileFacts { own_from: first, log, checkpoint, kept_after, ..FileFacts::default() };
         let ttl_secs = config.ttl.duration().map(|ttl| ttl.as_secs());
         let mut sidecar = Sidecar::new(cluster, config, facts);
         sidecar.history.begin(sidecar.config.epoch, log.index);
@@ -347,6 +349,7 @@ impl Opener {
                 probed_at: self.shared.clock.boot(),
                 checkpointed_at: self.shared.clock.boot(),
                 configured_at: None,
+                kept_after: facts.kept_after,
                 has_expired,
                 repaired_records: 0,
                 sector_copies: BTreeMap::new(),

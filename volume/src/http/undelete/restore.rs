@@ -66,9 +66,8 @@ fn locate(store: &Store, request: &Undelete) -> io::Result<Located> {
         }
         Some(at) => {
             let found = store.data_dirs().iter().find_map(|dir| {
-                let mut files = dir.trash().saved_files().ok()?.into_iter();
-                let file = files.find(|file| (file.volume, file.at) == (id, at))?;
-                Some(dir.files().open(&file.path, OpenMode::Read))
+                let path = dir.space().trash().saved_path(id, at)?;
+                Some(dir.files().open(&path, OpenMode::Read))
             });
             let file = found.ok_or_else(|| io::Error::other("its saved file was purged"))??;
             SavedVersions::open(file)?.records
@@ -85,7 +84,7 @@ fn locate(store: &Store, request: &Undelete) -> io::Result<Located> {
     })
 }
 
-/// The volume of an ended version, for a read. Such a version has no TTL, and is not repaired.
+/// The volume of an ended version, for a read. Such a version does not expire, and is not repaired.
 #[derive(Debug)]
 struct EndedRecords {
     id: VolumeId,

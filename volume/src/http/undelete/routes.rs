@@ -11,7 +11,7 @@ use axum::{
 use dulse_shared::{
     protocol::{
         json_request::JsonRequest,
-        undelete::{DiskSpace, LeaveGap, SavedPeriod, Search, Undelete},
+        undelete::{DiskSpace, RecordLapse, Search, Undelete},
     },
     wire::{Code, Problem},
 };
@@ -29,8 +29,7 @@ pub(crate) fn routes(gateway_port: PublicPort) -> Router {
         .route(Search::ROUTE, post(start_search))
         .route(Undelete::ROUTE, post(undelete))
         .route(DiskSpace::ROUTE, get(space))
-        .route(SavedPeriod::ROUTE, get(periods))
-        .route(LeaveGap::ROUTE, post(leave_gap))
+        .route(RecordLapse::ROUTE, post(record_lapse))
         .with_state(gateway_port)
 }
 
@@ -54,37 +53,20 @@ async fn space(State(port): State<PublicPort>) -> Result<Json<Vec<DiskSpace>>, P
     on_blocking_pool(move || disks_of(&port.settings.store)).await.map(Json).map_err(internal)
 }
 
-async fn periods(State(port): State<PublicPort>) -> Result<Json<Vec<SavedPeriod>>, Problem> {
-    on_blocking_pool(move || periods_of(&port.settings.store)).await.map(Json).map_err(internal)
-}
-
-async fn leave_gap(
+async fn record_lapse(
     State(port): State<PublicPort>,
-    JsonRequest(LeaveGap { volume: id, until }): JsonRequest<LeaveGap>,
+    JsonRequest(RecordLapse { volume: id, until }): JsonRequest<RecordLapse>,
 ) -> Result<Json<()>, Problem> {
     let missing = || Problem::new(Code::VolumeNotFound, format!("volume {id} is not here"));
     let volume = port.settings.store.volume(id).ok_or_else(missing)?;
-    let record =
-        move || volume.dir().space().move_to_trash(|trash| trash.leave_gap(volume.name(), until));
+    let record = move || {
+        volume.dir().space().move_to_trash(|trash| trash.record_lapse(volume.name(), until))
+    };
     on_blocking_pool(record).await.map(Json).map_err(internal)
 }
 
 fn internal(error: io::Error) -> Problem {
     Problem::new(Code::Internal, error.to_string())
-}
-
-fn periods_of(store: &Store) -> io::Result<Vec<SavedPeriod>> {
-    let mut periods = BTreeMap::new();
-    for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
-        let files = dir.trash().saved_files()?.into_iter().chain(dir.trash().gaps()?);
-        for SavedFile { volume, at, .. } in files {
-            let period =
-                periods.entry(volume).or_insert(SavedPeriod { volume, first: at, last: at });
-            period.first = period.first.min(at);
-            period.last = period.last.max(at);
-        }
-    }
-    Ok(periods.into_values().collect())
 }
 
 fn disks_of(store: &Store) -> io::Result<Vec<DiskSpace>> {
@@ -96,6 +78,7 @@ fn disks_of(store: &Store) -> io::Result<Vec<DiskSpace>> {
             device,
             available_bytes,
             reserve_bytes: 0,
+            spare_bytes: dir.space().spare_bytes(),
             saved_files: Vec::new(),
         });
         disk.reserve_bytes = disk.reserve_bytes.max(dir.space().reserve_bytes());

@@ -8,13 +8,15 @@ use std::{
 
 use dulse_shared::{
     id::{NeedleKey, Ts, VolumeId},
-    protocol::undelete::{RecordPlace, Search, SearchLine},
+    protocol::undelete::{Period, RecordPlace, Search, SearchLine},
 };
 
 use crate::{
     disk::{DataDir, OpenMode, SavedFile},
     engine::{
-        deleted::{EndedVersion, EndedVersions, SavedVersions, is_kept},
+        deleted::{
+            EndedVersion, EndedVersions, SavedVersions, expires_too_soon, is_kept, newest_stamp,
+        },
         records::RecordReader,
         volume::Volume,
     },
@@ -29,6 +31,13 @@ const MAX_RESTARTS: usize = 2;
 
 /// An outer error ends the search, because the client is gone. An inner one concerns one file.
 type Searched = io::Result<io::Result<()>>;
+
+/// The file that has an ended version.
+#[derive(Clone, Copy)]
+enum Origin<'a> {
+    Replica(&'a Volume),
+    Saved(&'a SavedFile),
+}
 
 struct Searcher {
     since: Ts,
@@ -57,7 +66,7 @@ pub(super) fn search(store: &Store, request: Search, lines: JsonLines) {
 }
 
 impl Searcher {
-    /// Versions only move from a replica to a saved file, and from there to a gap. In this order, none
+    /// Versions only move from a replica to a saved file, and from there to a lapse. In this order, none
     /// is missed.
     fn all(&mut self, store: &Store) -> io::Result<()> {
         for volume in store.volumes() {
@@ -73,29 +82,29 @@ impl Searcher {
                 )))?;
             }
         }
-        self.lines.push(&SearchLine::Period(store.shared().retention.period().as_secs()))
+        self.lines.push(&SearchLine::KeepDeleted(store.shared().retention.keep_deleted().as_secs()))
     }
 
     fn trash(&mut self, dir: &DataDir) -> Searched {
-        let files = match dir.trash().saved_files() {
+        let files = match dir.space().trash().saved_files() {
             Ok(files) => files,
             Err(error) => return Ok(Err(error)),
         };
         for file in files {
-            if self.wants_volume(file.volume)
+            if self.wants_volume(file.volume.id)
                 && file.at >= self.since
                 && let Err(error) = self.saved_file(dir, &file)?
             {
                 tracing::warn!("cannot read all of {}: {error}", file.path.display());
-                self.lines.push(&SearchLine::Gap { volume: file.volume, until: file.at })?;
+                self.lines.push(&SearchLine::Lapse { volume: file.volume.id, until: file.at })?;
             }
         }
-        let gaps = match dir.trash().gaps() {
-            Ok(gaps) => gaps,
+        let lapses = match dir.trash().lapses() {
+            Ok(lapses) => lapses,
             Err(error) => return Ok(Err(error)),
         };
-        for gap in gaps {
-            self.lines.push(&SearchLine::Gap { volume: gap.volume, until: gap.at })?;
+        for lapse in lapses {
+            self.lines.push(&SearchLine::Lapse { volume: lapse.volume.id, until: lapse.at })?;
         }
         Ok(Ok(()))
     }
@@ -117,7 +126,21 @@ impl Searcher {
         }
         let problem = searched.err().map(|error| error.to_string());
         let device = volume.dir().device();
-        self.lines.push(&SearchLine::Member { volume: volume.id(), device, problem })
+        let newest_stamp = newest_stamp(volume);
+        self.lines.push(&SearchLine::Member { volume: volume.id(), device, problem, newest_stamp })
+    }
+
+    /// Ends the search of one file, whose period counts only if all of it was read.
+    fn conclude(
+        &mut self,
+        volume: VolumeId,
+        period: Option<Period>,
+        result: io::Result<()>,
+    ) -> Searched {
+        if let Some(period) = period.filter(|_| result.is_ok()) {
+            self.lines.push(&SearchLine::Searched { volume, period })?;
+        }
+        Ok(result)
     }
 
     fn replica(&mut self, volume: &Volume) -> Searched {
@@ -126,23 +149,24 @@ impl Searcher {
         }
         // The live versions come first, so that one which ends meanwhile is found as ended.
         let mut result = self.live_versions(volume)?;
-        if !is_kept(volume) {
-            return Ok(result);
-        }
         let id = volume.id();
         let mut versions = match EndedVersions::of(volume) {
             Ok(versions) => versions,
             Err(error) => return Ok(Err(error)),
         };
+        let period = versions.period_start.map(|after| Period { after, until: Period::PRESENT });
+        if !is_kept(volume) {
+            return self.conclude(id, period, result);
+        }
         loop {
             let batch = match versions.next_batch(&|key| self.wants_key(id, key)) {
                 Ok(Some(batch)) => batch,
-                Ok(None) => return Ok(result),
+                Ok(None) => return self.conclude(id, period, result),
                 Err(error) => return Ok(Err(error)),
             };
             self.lines.step()?;
             for version in &batch {
-                match self.ended_version(id, &mut versions.records, version, None)? {
+                match self.ended_version(Origin::Replica(volume), &mut versions.records, version)? {
                     Err(error) if error.kind() == UNAVAILABLE => return Ok(Err(error)),
                     found => result = result.and(found),
                 }
@@ -186,17 +210,12 @@ impl Searcher {
         loop {
             let version = match versions.next_version() {
                 Ok(Some(version)) => version,
-                Ok(None) => return Ok(result),
+                Ok(None) => return self.conclude(file.volume.id, versions.period, result),
                 Err(error) => return Ok(Err(error)),
             };
-            if self.wants_key(file.volume, version.key) {
+            if self.wants_key(file.volume.id, version.key) {
                 let records = &mut versions.records;
-                result = result.and(self.ended_version(
-                    file.volume,
-                    records,
-                    &version,
-                    Some(file.at),
-                )?);
+                result = result.and(self.ended_version(Origin::Saved(file), records, &version)?);
             }
             if versions.records.take_cost() > 0 {
                 self.lines.step()?;
@@ -206,10 +225,9 @@ impl Searcher {
 
     fn ended_version(
         &mut self,
-        id: VolumeId,
+        origin: Origin<'_>,
         records: &mut RecordReader,
-        &EndedVersion { key, offset, size, ended }: &EndedVersion,
-        saved_at: Option<Ts>,
+        &EndedVersion { key, offset, size, ended, is_overwritten }: &EndedVersion,
     ) -> Searched {
         let Some(ended) = ended else {
             return Ok(Err(unreadable(
@@ -221,12 +239,21 @@ impl Searcher {
             return Ok(Ok(()));
         }
         let needle = records.describe(offset, key, size, MAX_STORED_BYTES as u64);
-        if needle.as_ref().is_ok_and(|needle| !needle.meta.ttl.is_none()) {
-            return Ok(Ok(()));
-        }
+        let (id, saved_at) = match (origin, &needle) {
+            (Origin::Replica(volume), Ok(needle))
+                if expires_too_soon(volume, &needle.meta, needle.ts, ended) =>
+            {
+                return Ok(Ok(()));
+            }
+            (Origin::Replica(volume), _) => (volume.id(), None),
+            (Origin::Saved(file), _) => (file.volume.id, Some(file.at)),
+        };
         let place = RecordPlace { saved_at, offset };
         match needle.and_then(|needle| version_of(id, needle)) {
-            Ok(version) => self.lines.push(&SearchLine::Ended { version, ended, place }).map(Ok),
+            Ok(version) => self
+                .lines
+                .push(&SearchLine::Ended { version, ended, place, is_overwritten })
+                .map(Ok),
             Err(error) => Ok(Err(unreadable(key, &error))),
         }
     }

@@ -29,7 +29,7 @@ pub(in crate::http) struct Upload {
 }
 
 /// Receives a request's body, spooling a large one to a file in `dir` if necessary. `base` is the
-/// name for a raw body that has none.
+/// name for a raw body that has none. A restored file is raw, even if its own type is that of a form.
 pub(in crate::http) async fn receive<'a>(
     budget: &'a UploadBudget,
     parts: &Parts,
@@ -37,8 +37,9 @@ pub(in crate::http) async fn receive<'a>(
     base: &str,
     dir: &'a DataDir,
     ahead: &mut SendAhead,
+    is_restore: bool,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
-    if is_form(parts)? {
+    if !is_restore && is_form(parts)? {
         // Boxed, or the future of every raw upload would be as large.
         Box::pin(multipart::receive(budget, parts, body, dir, ahead)).await
     } else {

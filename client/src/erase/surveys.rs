@@ -2,18 +2,18 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     time::Duration,
 };
 
-use dulse_backup::directory::inventory;
-use dulse_client::{Client, HealthyServer};
 use dulse_shared::{
     id::{Ts, VolumeId},
-    process::{Exit, failed},
     protocol::erase::{Survey, SurveyRequest, SurveyedReplica, TrashEntry, TrashKind},
     wire::GenerationId,
 };
 use futures_util::future::join_all;
+
+use crate::{admin::cluster_health::HealthyServer, error::ClientError, files::client::Client};
 
 /// A survey reads the index of each volume that has garbage.
 const SURVEY_LIMIT: Duration = Duration::from_secs(30 * 60);
@@ -33,28 +33,17 @@ pub(super) struct Surveys {
 
 impl Surveys {
     /// Surveys all servers. Deletes after the `first` survey do not count.
-    pub(super) async fn take(client: &Client, first: Option<&Self>) -> Result<Self, Exit> {
-        let volumes = inventory(client).await.map_err(failed)?.volumes;
+    pub(super) async fn take(client: &Client, first: Option<&Self>) -> Result<Self, ClientError> {
+        let volumes = client.inventory().await?.volumes;
         let cutoffs = first.map(Self::newest_stamps).unwrap_or_default();
-        let ask = async |server: HealthyServer| {
+        let ask = |server: HealthyServer| {
             let earlier = first
                 .iter()
                 .flat_map(|first| &first.responses)
                 .filter(|(it, _)| it.url == server.url);
             let held = earlier.flat_map(|(_, survey)| &survey.replicas);
             let cutoffs = held.map(|replica| (replica.volume, cutoffs[&replica.volume])).collect();
-            if !server.is_alive() {
-                return Err(format!("{} is not running", server.url));
-            }
-            let request = SurveyRequest { cutoffs };
-            match client
-                .peers()
-                .post(&server.cluster_url, SurveyRequest::ROUTE, &request, SURVEY_LIMIT)
-                .await
-            {
-                Ok(survey) => Ok((server, survey)),
-                Err(error) => Err(format!("{} has not responded: {error}", server.url)),
-            }
+            survey(client, server, SurveyRequest { cutoffs })
         };
         let mut surveys = Self {
             responses: Vec::new(),
@@ -63,9 +52,8 @@ impl Surveys {
             has_s3: volumes.iter().any(|spec| spec.collection.is_s3()),
             awaiting_repair: BTreeSet::new(),
         };
-        for response in
-            join_all(client.health().await.map_err(failed)?.servers.into_iter().map(ask)).await
-        {
+        let servers = client.health().await?.servers;
+        for response in join_all(servers.into_iter().map(ask)).await {
             match response {
                 Ok(response) => surveys.responses.push(response),
                 Err(reason) => surveys.silent.push(reason),
@@ -85,13 +73,19 @@ impl Surveys {
         self.replicas().filter(|replica| condition(replica)).map(|replica| replica.volume).collect()
     }
 
-    fn newest_stamps(&self) -> BTreeMap<VolumeId, Ts> {
+    pub(super) fn newest_stamps(&self) -> BTreeMap<VolumeId, Ts> {
         let mut stamps = BTreeMap::<VolumeId, Ts>::new();
         for replica in self.replicas() {
             let newest = stamps.entry(replica.volume).or_default();
             *newest = replica.newest_stamp.max(*newest);
         }
         stamps
+    }
+
+    /// Whether some replica's manifests cannot be listed, such as those of one that is set aside.
+    pub(super) fn may_hide_manifests(&self) -> bool {
+        !self.silent.is_empty()
+            || self.responses.iter().any(|(_, survey)| !survey.out_of_reach.is_empty())
     }
 
     /// The volumes that a vacuum can clear of deleted files.
@@ -124,11 +118,9 @@ impl Surveys {
     /// survey whose trash was to be emptied.
     pub(super) fn remains(&self, old: &Generations, purged: &Self) -> Vec<String> {
         let mut remains = self.silent.clone();
-        let entries = purged
-            .responses
-            .iter()
-            .flat_map(|(it, survey)| survey.trash.iter().map(|entry| (&it.url, &entry.path)));
-        let to_purge: BTreeSet<_> = entries.collect();
+        let entries = purged.responses.iter().flat_map(|(_, survey)| &survey.trash);
+        let to_purge: BTreeSet<_> =
+            entries.map(|entry| Path::new(&entry.path).file_name()).collect();
         for (HealthyServer { url, .. }, survey) in &self.responses {
             for SurveyedReplica { volume, has_garbage, is_in_service, .. } in &survey.replicas {
                 if !is_in_service {
@@ -140,9 +132,11 @@ impl Surveys {
                 }
             }
             remains.extend(survey.out_of_reach.iter().map(|what| format!("{url}: {what}")));
-            // A new saved file has only later deletes, but any other new entry may be old.
+            // A saved file with a new name has only later deletes. A drain's copy has its original's name,
+            // and any other new entry may be old.
             let is_old = |entry: &&TrashEntry| {
-                entry.kind != TrashKind::Saved || to_purge.contains(&(url, &entry.path))
+                entry.kind != TrashKind::Saved
+                    || to_purge.contains(&Path::new(&entry.path).file_name())
             };
             remains.extend(survey.trash.iter().filter(is_old).map(|entry| {
                 let why = if self.is_kept_for_repair(entry) {
@@ -158,5 +152,23 @@ impl Surveys {
             unretired.map(|(id, _)| format!("old shards of volume {id} are not retired yet")),
         );
         remains
+    }
+}
+
+async fn survey(
+    client: &Client,
+    server: HealthyServer,
+    request: SurveyRequest,
+) -> Result<(HealthyServer, Survey), String> {
+    if !server.is_alive() {
+        return Err(format!("{} is not running", server.url));
+    }
+    match client
+        .peers()
+        .post(&server.cluster_url, SurveyRequest::ROUTE, &request, SURVEY_LIMIT)
+        .await
+    {
+        Ok(survey) => Ok((server, survey)),
+        Err(error) => Err(format!("{} has not responded: {error}", server.url)),
     }
 }

@@ -35,7 +35,7 @@ impl Budget {
 
     /// Takes a new measurement of a server's disks.
     pub(super) fn measure(&mut self, server: ServerNumber, disks: Vec<DiskSpace>) {
-        for DiskSpace { device, available_bytes, reserve_bytes, saved_files } in disks {
+        for DiskSpace { device, available_bytes, reserve_bytes, saved_files, .. } in disks {
             let times = saved_files.iter().map(|(at, _)| *at);
             let oldest_needed = times.filter(|at| self.needed.contains_key(&(server, *at))).min();
             // Saved files are purged oldest first.
@@ -85,4 +85,72 @@ impl Budget {
 pub(super) fn saved_files(plan: &FilePlan<'_>) -> impl Iterator<Item = (ServerNumber, Ts)> {
     let copies = plan.versions().flat_map(|ended| &ended.copies);
     copies.filter_map(|(server, place)| Some((*server, place.saved_at?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::protocol::undelete::SearchLine;
+
+    use super::*;
+    use crate::undelete::{
+        plan::{Selection, plan},
+        testing::{BODY_BYTES, ended, fid, found, version},
+    };
+
+    const FILE_BYTES: u64 = BODY_BYTES as u64 + FRAME_BYTES;
+    const RESERVE_BYTES: u64 = 500;
+
+    /// Three deleted files, in the saved files of the times 101 to 103.
+    fn findings() -> Findings {
+        let member = SearchLine::Member {
+            volume: fid(1).volume,
+            device: 7,
+            problem: None,
+            newest_stamp: Ts(9),
+        };
+        let saved =
+            (1..=3).map(|key| ended(version(key, 1, 1), 9, false, Some(100 + u64::from(key))));
+        found(saved.chain([member]))
+    }
+
+    fn plans(findings: &Findings) -> Vec<FilePlan<'_>> {
+        (1..=3).map(|key| plan(findings, fid(key), Selection::Last).unwrap()).collect()
+    }
+
+    fn disk(available_bytes: u64, saved_bytes: u64) -> Vec<DiskSpace> {
+        let saved_files = (101..=103).map(|at| (Ts(at), saved_bytes)).collect();
+        vec![DiskSpace {
+            device: 7,
+            available_bytes,
+            reserve_bytes: RESERVE_BYTES,
+            spare_bytes: 0,
+            saved_files,
+        }]
+    }
+
+    #[test]
+    fn the_writes_leave_twice_the_reserve() {
+        let findings = findings();
+        let plans = plans(&findings);
+        let mut budget = Budget::new(&plans);
+        assert_eq!(budget.take(&findings, &plans[0]), Err(0), "an unmeasured server has no space");
+        budget.measure(0, disk(2 * RESERVE_BYTES + 3 * FILE_BYTES - 1, 1));
+        assert_eq!(
+            Vec::from_iter(plans.iter().map(|plan| budget.take(&findings, plan))),
+            [Ok(()), Ok(()), Err(0)]
+        );
+    }
+
+    #[test]
+    fn the_space_of_a_saved_file_is_used_only_once_it_and_all_older_ones_are_done_with() {
+        let findings = findings();
+        let plans = plans(&findings);
+        let mut budget = Budget::new(&plans);
+        let mut fits_after = |released: usize| {
+            budget.release(&plans[released]);
+            budget.measure(0, disk(RESERVE_BYTES + 3 * FILE_BYTES, FILE_BYTES));
+            budget.take(&findings, &plans[2]).is_ok()
+        };
+        assert_eq!([fits_after(1), fits_after(0)], [false, true]);
+    }
 }

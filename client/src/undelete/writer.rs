@@ -1,19 +1,17 @@
 //! Has the servers upload the planned versions, in waves between which the disks are measured.
 
 use std::{
-    cell::RefCell,
     collections::{BTreeSet, HashMap},
     time::Duration,
 };
 
-use dulse_client::ClientError;
 use dulse_shared::{
-    eprintln,
     id::{Ts, VolumeId},
     protocol::undelete::{DiskSpace, Undelete},
     wire::Code,
 };
 use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{
@@ -22,6 +20,7 @@ use super::{
     plan::FilePlan,
     search::Searcher,
 };
+use crate::{error::ClientError, event::Event};
 
 const WAVE_FILES: usize = 4096;
 const WAVE_BYTES: u64 = 512 << 20;
@@ -46,19 +45,19 @@ pub(super) struct Writer<'a> {
     searcher: &'a Searcher<'a>,
     findings: &'a Findings,
     /// Since when each volume has not been ready.
-    awaited: RefCell<HashMap<VolumeId, Instant>>,
+    awaited: Mutex<HashMap<VolumeId, Instant>>,
 }
 
 impl<'a> Writer<'a> {
     pub(super) fn new(searcher: &'a Searcher<'a>, findings: &'a Findings) -> Self {
-        Self { searcher, findings, awaited: RefCell::default() }
+        Self { searcher, findings, awaited: Mutex::default() }
     }
 
     /// Writes the files, beginning with those in the oldest saved file, and reports each.
     pub(super) async fn write_all(
         &self,
         mut plans: Vec<FilePlan<'_>>,
-        report: &mut dyn FnMut(&FilePlan<'_>, Result<(), Failure>),
+        report: &mut (dyn FnMut(&FilePlan<'_>, Result<(), Failure>) + Send),
     ) {
         plans.sort_by_cached_key(|plan| {
             saved_files(plan).map(|(_, at)| at).min().unwrap_or(Ts(u64::MAX))
@@ -84,8 +83,8 @@ impl<'a> Writer<'a> {
                 }
                 plans.next();
             }
-            let write = async |plan| (plan, self.write_file(plan).await);
-            let mut writes = stream::iter(wave).map(write).buffer_unordered(FILES_AT_ONCE);
+            let write = |plan| async move { (plan, self.write_file(plan).await) };
+            let mut writes = stream::iter(wave).map(write).buffer_unordered(FILES_AT_ONCE).boxed();
             while let Some((plan, result)) = writes.next().await {
                 if result.is_ok() {
                     budget.release(plan);
@@ -106,10 +105,10 @@ impl<'a> Writer<'a> {
     }
 
     async fn measure(&self, budget: &mut Budget) {
-        let members = self.findings.members.values().flat_map(|members| members.keys());
-        let servers: BTreeSet<ServerNumber> = members.copied().collect();
+        let servers =
+            BTreeSet::from_iter(self.findings.members.values().flat_map(|it| it.keys().copied()));
         let peers = self.searcher.client.peers();
-        let measure = async |server: ServerNumber| {
+        let measure = |server: ServerNumber| async move {
             let address = &self.searcher.servers[server].cluster_url;
             (server, peers.fetch::<Vec<DiskSpace>>(address, DiskSpace::ROUTE, MEASURE_LIMIT).await)
         };
@@ -130,7 +129,7 @@ impl<'a> Writer<'a> {
 
     /// Writes the manifest last, so that the file is never visible without its chunks.
     async fn write_file(&self, plan: &FilePlan<'_>) -> Result<(), Failure> {
-        let chunks = stream::iter(&plan.chunks).map(|chunk| self.write(chunk, None));
+        let chunks = stream::iter(&plan.chunks).map(|chunk| self.write(chunk, None)).boxed();
         chunks.buffer_unordered(CHUNKS_AT_ONCE).try_collect::<()>().await?;
         match plan.file {
             Some(file) => self.write(file, plan.live).await,
@@ -160,7 +159,7 @@ impl<'a> Writer<'a> {
                     .map_err(ClientError::from)
                 {
                     Ok(()) => {
-                        self.awaited.borrow_mut().remove(&fid.volume);
+                        self.awaited.lock().remove(&fid.volume);
                         return Ok(());
                     }
                     Err(error) if error.code() == Some(Code::NotReady) => {
@@ -185,9 +184,11 @@ impl<'a> Writer<'a> {
 
     fn may_wait(&self, volume: VolumeId, cause: &ClientError) -> bool {
         let begin = || {
-            eprintln!("waiting for volume {volume}: {cause}");
+            self.searcher
+                .observer
+                .notify(Event::Notice(&format!("waiting for volume {volume}: {cause}")));
             Instant::now()
         };
-        self.awaited.borrow_mut().entry(volume).or_insert_with(begin).elapsed() < VOLUME_WAIT
+        self.awaited.lock().entry(volume).or_insert_with(begin).elapsed() < VOLUME_WAIT
     }
 }

@@ -17,19 +17,15 @@ use dulse_shared::disk::temporary_file;
 
 const READ_BYTES: usize = 64 << 10;
 
-pub(super) struct Scratch {
+pub(crate) struct Scratch {
     file: File,
     /// The number of bytes that streams have taken.
     len: AtomicU64,
 }
 
 impl Scratch {
-    pub(super) fn create() -> io::Result<Arc<Self>> {
-        let dir = std::env::temp_dir();
-        let file = temporary_file(&dir).map_err(|error| {
-            let message = format!("cannot create a temporary file in {}: {error}", dir.display());
-            io::Error::new(error.kind(), message)
-        })?;
+    pub(crate) fn create() -> io::Result<Arc<Self>> {
+        let file = temporary_file(&std::env::temp_dir())?;
         Ok(Arc::new(Self { file, len: AtomicU64::new(0) }))
     }
 

@@ -1,0 +1,67 @@
+//! `dulse volume vacuum --erase`: removes all that is left of deleted files, and says what remains.
+
+use std::time::Duration;
+
+use dulse_cli_roles::admin::with_progress;
+use dulse_client::{
+    Client, ClientError, EraseOptions, Erased, Observer, listing::DEFAULT_OLDER_THAN,
+};
+use dulse_shared::{eprintln, plural::counted, println, process::Exit};
+use serde_json::json;
+
+use crate::observer::{Display, failure};
+
+pub(crate) async fn erase(
+    client: &Client,
+    is_confirmed: bool,
+    older_than: Option<Duration>,
+    is_json: bool,
+) -> Result<(), Exit> {
+    let display = Display::default();
+    let observer = Observer::new(move |event| display.show(event));
+    let options = EraseOptions {
+        is_confirmed,
+        older_than: older_than.unwrap_or(DEFAULT_OLDER_THAN),
+        observer,
+    };
+    let progress =
+        || "waiting for listings, for vacuums, and for old shards to be retired".to_owned();
+    let erased = with_progress(Box::pin(client.erase(&options)), progress).await;
+    let Erased { purged, spared, remains, .. } = erased.map_err(to_exit)?;
+    if is_json {
+        println!(
+            "{}",
+            json!({"erased": remains.is_empty(), "purged": purged, "spared": spared, "remains": remains})
+        );
+    } else if remains.is_empty() {
+        let purged = counted(purged, "item");
+        println!(
+            "erased the deleted files, and purged {purged} from the trash; backups keep theirs"
+        );
+    } else {
+        remains.iter().for_each(|what| println!("{what}"));
+    }
+    if spared > 0 && !is_json {
+        println!(
+            "spared {}, which may belong to an upload in progress: if none is, repeat the command with \
+             --older-than 0",
+            counted(spared, "leftover chunk")
+        );
+    }
+    if remains.is_empty() {
+        return Ok(());
+    }
+    Err(Exit::Failed(
+        "deleted files may remain: see `dulse status`, and repeat the command".to_owned(),
+    ))
+}
+
+fn to_exit(error: ClientError) -> Exit {
+    let ClientError::Unconfirmed(entries) = error else {
+        return failure(error, "see `dulse status`");
+    };
+    entries.iter().for_each(|entry| eprintln!("{entry}"));
+    let text = "the trash has the deleted volumes or torn tails above, so nothing was erased: pass --yes to erase \
+                them too";
+    Exit::Failed(text.to_owned())
+}

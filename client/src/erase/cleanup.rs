@@ -1,0 +1,243 @@
+//! Deletes the needles that are still live although their files have ended: expired ones, and leftover
+//! chunks. A vacuum alone would keep them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_shared::{
+    id::{Fid, Ts, VolumeId},
+    plural::counted,
+    protocol::{erase::DeleteVersions, listing::ListedNeedle},
+    wire::Code,
+};
+
+use super::{
+    leftovers::{Evidence, Leftover, deletable},
+    surveys::Surveys,
+};
+use crate::{
+    admin::clocks::clock_differences,
+    error::ClientError,
+    event::Observer,
+    files::client::Client,
+    listing::{Scope, Scratch, Spooled, blocking, fetch_all, holders_of},
+    time_range::{now, stamp_before},
+    undelete::Searcher,
+};
+
+const DELETE_LIMIT: Duration = Duration::from_secs(120);
+/// The maximum number of fids that one message names.
+const MAX_NAMED: usize = 100;
+
+#[derive(Default)]
+pub(super) struct Cleanup {
+    pub(super) spared: usize,
+    pub(super) remains: Vec<String>,
+}
+
+struct Cleaner<'a> {
+    client: &'a Client,
+    searcher: Searcher<'a>,
+    spooled: Arc<Spooled>,
+    evidence: Evidence,
+    remains: Vec<String>,
+}
+
+/// `before` is a survey from just before the call.
+pub(super) async fn clean_up(
+    client: &Client,
+    before: &Surveys,
+    older_than: Duration,
+    observer: &Observer,
+) -> Result<Cleanup, ClientError> {
+    let began = now();
+    let scratch = Scratch::create().map_err(ClientError::of_scratch)?;
+    let spooled = Arc::new(fetch_all(client, Scope::WithExpired, &scratch, observer).await?);
+    let searcher = Searcher::new(client, None, observer).await?;
+    // A slow clock hides that a needle has expired, and a fast one that an upload is in progress.
+    let remains = clock_differences(client, &searcher.servers).await;
+    let abandoned_before = if remains.is_empty() { stamp_before(began, older_than) } else { Ts(0) };
+    let mut cleaner = Cleaner { client, searcher, spooled, evidence: Evidence::default(), remains };
+    cleaner.delete_expired().await?;
+
+    let is_marked = |needle: &ListedNeedle| needle.chunk_of.is_some();
+    let volumes = cleaner.spooled.volumes.keys().copied().collect();
+    let leftovers = cleaner.unreferenced(volumes, is_marked).await?.into_iter();
+    let leftovers =
+        Vec::from_iter(leftovers.filter_map(|it| {
+            Some(Leftover { fid: it.fid, stamp: it.stamp, upload: it.chunk_of? })
+        }));
+    let is_searched = cleaner.search_manifests(&leftovers, &before.newest_stamps()).await;
+    let mut spared = 0;
+    if is_searched && cleaner.spooled.problems.is_empty() && !before.may_hide_manifests() {
+        let doomed = deletable(&leftovers, &cleaner.evidence, abandoned_before);
+        spared = leftovers.len() - doomed.len();
+        cleaner.delete_leftovers(doomed).await;
+    } else if !leftovers.is_empty() {
+        let count = counted(leftovers.len(), "leftover chunk");
+        cleaner
+            .remains
+            .push(format!("{count} may belong to a manifest that cannot be read, and so remain"));
+        cleaner.remains.extend(cleaner.spooled.problems.iter().cloned());
+    }
+    cleaner.name_unmarked_chunks().await?;
+    Ok(Cleanup { spared, remains: cleaner.remains })
+}
+
+impl Cleaner<'_> {
+    async fn delete_expired(&mut self) -> Result<(), ClientError> {
+        for id in Vec::from_iter(self.spooled.volumes.keys().copied()) {
+            if self.spooled.volumes[&id].has_failed() {
+                self.remains.push(format!("volume {id} could not be listed"));
+            }
+            let spooled = self.spooled.clone();
+            let expired = blocking(move || spooled.volumes[&id].expired_needles()).await;
+            let expired = expired.map_err(ClientError::of_scratch)?;
+            let versions = Vec::from_iter(expired.iter().map(|needle| (needle.fid, needle.stamp)));
+            let is_deleted = self.delete(id, &versions, true).await;
+            let evidence =
+                if is_deleted { &mut self.evidence.ended } else { &mut self.evidence.needed };
+            evidence.extend(expired.into_iter().flat_map(|needle| needle.chunks));
+        }
+        Ok(())
+    }
+
+    /// The wanted needles in these volumes that no listed manifest refers to.
+    async fn unreferenced(
+        &self,
+        volumes: BTreeSet<VolumeId>,
+        is_wanted: impl Fn(&ListedNeedle) -> bool + Send + 'static,
+    ) -> Result<Vec<ListedNeedle>, ClientError> {
+        let spooled = self.spooled.clone();
+        let found = blocking(move || {
+            let mut needles = Vec::new();
+            for id in volumes {
+                spooled.for_each_unreferenced(id, |_, needle| {
+                    needles.extend(Some(needle).filter(&is_wanted));
+                    Ok(())
+                })?;
+            }
+            Ok(needles)
+        });
+        found.await.map_err(ClientError::of_scratch)
+    }
+
+    /// Adds the manifests that have ended to the evidence. Those up to their volume's `cutoff` had ended
+    /// before the listing. Returns whether every volume was searched.
+    async fn search_manifests(
+        &mut self,
+        leftovers: &[Leftover],
+        cutoffs: &BTreeMap<VolumeId, Ts>,
+    ) -> bool {
+        let uploads: HashSet<_> = leftovers.iter().map(|leftover| leftover.upload).collect();
+        let is_wanted = |needle: &ListedNeedle, _| {
+            !needle.chunks.is_empty()
+                || needle.chunk_of.is_some_and(|upload| uploads.contains(&upload))
+        };
+        let search = async {
+            let mut findings = self.searcher.ended_since(Ts(0), &is_wanted).await?;
+            // An undelete may have brought a manifest back since its volume was listed.
+            let fids = findings.histories.keys().copied().collect();
+            self.searcher.ask_for(&fids, &mut findings).await.map(|()| findings)
+        };
+        let findings = match search.await {
+            Ok(findings) => findings,
+            Err(_) => {
+                self.remains.push(
+                    "over two million large files have ended, so their chunks were not examined"
+                        .to_owned(),
+                );
+                return false;
+            }
+        };
+        for (fid, history) in &findings.histories {
+            self.evidence.needed.extend(history.live().iter().flat_map(|live| &live.needle.chunks));
+            for known in &history.ended {
+                let needle = &known.version.needle;
+                self.evidence.uploads.extend(needle.chunk_of.map(|upload| (*fid, upload)));
+                let is_early =
+                    cutoffs.get(&fid.volume).is_some_and(|cutoff| known.ended <= *cutoff);
+                let evidence =
+                    if is_early { &mut self.evidence.ended } else { &mut self.evidence.needed };
+                evidence.extend(needle.chunks.iter().filter(|chunk| *chunk != fid));
+            }
+        }
+        findings.silent.is_empty()
+            && self.searcher.volumes.keys().all(|id| findings.unsearched(*id).is_none())
+    }
+
+    async fn delete_leftovers(&mut self, leftovers: Vec<Leftover>) {
+        let mut by_volume: BTreeMap<VolumeId, Vec<(Fid, Ts)>> = BTreeMap::new();
+        for Leftover { fid, stamp, .. } in leftovers {
+            by_volume.entry(fid.volume).or_default().push((fid, stamp));
+        }
+        for (id, versions) in by_volume {
+            self.delete(id, &versions, false).await;
+        }
+    }
+
+    /// An ended manifest's unmarked chunk may be a file in its own right, so only its owner can delete it.
+    async fn name_unmarked_chunks(&mut self) -> Result<(), ClientError> {
+        let chunks = &self.evidence.ended - &self.evidence.needed;
+        let volumes = chunks.iter().map(|chunk| chunk.volume).collect();
+        let is_wanted =
+            move |needle: &ListedNeedle| needle.chunk_of.is_none() && chunks.contains(&needle.fid);
+        let unmarked = self.unreferenced(volumes, is_wanted).await?;
+        // The vacuum drops the manifests, so no later erase can name these chunks.
+        self.remains.extend(unmarked.chunks(MAX_NAMED).map(|needles| {
+            let fids = named(needles.iter().map(|needle| needle.fid));
+            format!("these were chunks of a deleted or overwritten file; delete them unless you use them: {fids}")
+        }));
+        Ok(())
+    }
+
+    /// Has the volume's primary delete the versions. Returns whether it has.
+    async fn delete(
+        &mut self,
+        volume: VolumeId,
+        versions: &[(Fid, Ts)],
+        are_expired: bool,
+    ) -> bool {
+        for (number, batch) in versions.chunks(DeleteVersions::MAX_VERSIONS).enumerate() {
+            let request = DeleteVersions { volume, versions: batch.to_vec(), are_expired };
+            if let Err(error) = self.send(&request).await {
+                let left = &versions[number * DeleteVersions::MAX_VERSIONS..];
+                let count = counted(
+                    left.len(),
+                    if are_expired { "expired file" } else { "leftover chunk" },
+                );
+                let fids = named(left.iter().take(MAX_NAMED).map(|(fid, _)| *fid));
+                self.remains
+                    .push(format!("volume {volume} still has {count} ({error}), such as {fids}"));
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn send(&self, request: &DeleteVersions) -> Result<(), ClientError> {
+        let mut failure =
+            ClientError::Interrupted { what: format!("the erase of volume {}", request.volume) };
+        for server in holders_of(self.client, &self.searcher.servers, request.volume).await? {
+            let sent = self.client.peers().post(
+                &server.cluster_url,
+                DeleteVersions::ROUTE,
+                request,
+                DELETE_LIMIT,
+            );
+            match sent.await.map_err(ClientError::from) {
+                // This replica is not the primary.
+                Err(error) if error.code() == Some(Code::VolumeNotFound) => failure = error,
+                outcome => return outcome,
+            }
+        }
+        Err(failure)
+    }
+}
+
+fn named(fids: impl Iterator<Item = Fid>) -> String {
+    Vec::from_iter(fids.map(|fid| fid.to_string())).join(" ")
+}

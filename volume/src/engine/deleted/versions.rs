@@ -1,0 +1,51 @@
+//! Deletes single versions of needles through the log. A needle that was overwritten meanwhile stays.
+
+use std::{io, sync::Arc};
+
+use dulse_shared::id::{Fid, Ts};
+
+use crate::engine::{
+    log::{Write, WriteError, enqueue_all},
+    records::RecordReader,
+    volume::Volume,
+};
+
+/// Deletes those of the versions that are live. With `expired_at_secs`, they must have expired by then.
+pub(crate) fn delete_versions(
+    volume: &Arc<Volume>,
+    versions: &[(Fid, Ts)],
+    expired_at_secs: Option<u64>,
+) -> Result<(), WriteError> {
+    let attempt = || {
+        let mut writes = Vec::new();
+        for &(fid, stamp) in versions {
+            let write = deletion(volume, fid, stamp, expired_at_secs);
+            writes.extend(write.map_err(WriteError::Unreadable)?);
+        }
+        enqueue_all(volume, writes).into_iter().try_for_each(|outcome| outcome.map(drop))
+    };
+    match attempt() {
+        // A needle has changed or moved since it was read.
+        Err(WriteError::NotFound) => attempt(),
+        outcome => outcome,
+    }
+}
+
+fn deletion(
+    volume: &Volume,
+    Fid { key, cookie, .. }: Fid,
+    stamp: Ts,
+    expired_at_secs: Option<u64>,
+) -> io::Result<Option<Write>> {
+    let Some(live) = volume.locate(key) else { return Ok(None) };
+    let (_, tail) =
+        RecordReader::of(volume, &live).indexed_frame(live.offset, key, live.body_len())?;
+    let has_expired =
+        |now_secs| tail.meta.expires_at_secs(tail.ts).is_some_and(|at| at <= now_secs);
+    if tail.ts != stamp || !expired_at_secs.is_none_or(has_expired) {
+        return Ok(None);
+    }
+    // The log knows an erasure-coded version by the stamp 0, because a stub stores no stamps.
+    let is_coded = live.dat.stub().is_some_and(|stub| stub.is_in_base(live.offset));
+    Ok(Some(Write::Expire { key, cookie, written: if is_coded { Ts::default() } else { stamp } }))
+}
