@@ -45,6 +45,7 @@ SOAK_SEEDED = (
     "minio-policies --seed $SEED --minio oldest",
     "openapi --seed $SEED",
     "operator --seeds $SEEDS --minutes $MINUTES",
+    "operator --only files --jobs 4 --seeds $SEEDS --minutes $MINUTES",
     "parsers --minutes 1",
     "s3-chaos 90",
     "s3-differential --seed $SEED",

@@ -75,7 +75,7 @@ GROUPS = {
         "erasure-chaos": Check("checks/erasure_chaos.sh", CARGO_TEST, f"{LOOP_DEVICES} ip cargo strace"),
         "life-cycle-simulation": Check("checks/life_cycle_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "model-deep": Check("checks/model_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),
-        "operator": Check("checks/operator/careless_operator.py", Small("--quick"), f"{ISOLATED} strace"),
+        "operator": Check("checks/operator/careless_operator.py", Small("--quick"), f"{ISOLATED} strace cc"),
         "two-sites": Check(
             "checks/mirror/two_sites.py",
             Small("--objects 100 --rounds 1 --rtt-ms 5 --max-age inf"),

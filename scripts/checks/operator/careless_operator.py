@@ -28,17 +28,25 @@ Meanwhile a replica may have a bad sector, or copies to some machines may fail. 
 that the disks lack must reach a new minimum, or a finding about those volumes must name a maintenance or a remedy that
 works.
 
+A seed that leaves 15 when divided by 16 is a history of files by fid. A user uploads by `/submit`, link and `put`, with
+chunks and TTLs, and overwrites, deletes, undeletes, lists, compares, erases, backs up and restores. Meanwhile volumes
+are vacuumed, encoded and moved, servers are drained, lost and killed, disks fill up, hours pass, and a volume server's
+clock leaps. The oracle knows only what the user saw. An error must change no file unless its outcome is unknown, and
+a command that exits with 0 must have done what the user expects, also on the disks.
+
 Any other odd seed takes ten steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back
 directories, misplaced volume files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and
 restarts. A step may come during the repair, drain or remedy of another. The remedies that the status prints must lead
 to `healthy` or a named loss.
 
-After each event or step, `healthy`, the tolerance, readiness and `wait --servers` are compared with what is observed,
-and after mistakes `safe-to-stop` with what follows a stop. A claim may be false for 30 seconds.
+Except in histories of files, `healthy`, the tolerance, readiness and `wait --servers` are compared with what is
+observed after each event or step, and after mistakes `safe-to-stop` with what follows a stop. A claim may be false for
+30 seconds.
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
-    --only KIND    `growth` for the multiples of four, `ordinary` for the other even seeds, `repairs` or `mistakes`
+    --only KIND    `growth` for the multiples of four, `ordinary` for the other even seeds, `repairs`, `files` or
+                   `mistakes`
     --minutes N    begin no seed after this time, or after a violation
     --jobs N       seeds at a time; they mostly wait, so the default is 8 for each core
     --skip STEP    leave out steps or events, to shorten a failing history
@@ -46,6 +54,7 @@ and after mistakes `safe-to-stop` with what follows a stop. A claim may be false
 
 Exit 1 on a violation, whose steps are printed and whose logs are kept in target/checks/operator/SEED. A seed repeats
 its choices, but not the timing. Needs Linux 5.8, util-linux, iproute2, strace, and root or user namespaces.
+Histories of files also need x86-64 and a C compiler.
 """
 
 import argparse
@@ -57,6 +66,8 @@ import time
 from functools import partial
 from pathlib import Path
 
+from operator_files.clocks import build_clock_library
+from operator_files.history import FILE_STEPS, play_files
 from operator_growth import play_growth
 from operator_history import STEPS, play
 from operator_nodes import allow_blocking
@@ -69,13 +80,21 @@ from launcher import run
 from seeds import Journal, parse_seeds, play_seeds
 
 DEFAULT_SEEDS = range(300)
-# Mistakes in each starting shape, ordinary events, planned work, and a repair.
-QUICK_SEEDS = (1, 2, 3, 4, 7, 13, 21)
+# Mistakes in each starting shape, ordinary events, planned work, a repair, and files.
+QUICK_SEEDS = (1, 2, 3, 4, 7, 13, 15, 21)
 JOBS_PER_CORE = 8
-KINDS = {"growth": play_growth, "ordinary": play_ordinary, "repairs": play_repairs, "mistakes": play}
+KINDS = {
+    "growth": play_growth,
+    "ordinary": play_ordinary,
+    "repairs": play_repairs,
+    "files": play_files,
+    "mistakes": play,
+}
 
 
 def kind_of(seed: int) -> str:
+    if seed % 16 == 15:
+        return "files"
     return "repairs" if seed % 8 == 3 else ("growth", "mistakes", "ordinary", "mistakes")[seed % 4]
 
 
@@ -102,8 +121,9 @@ def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> N
 
 
 def parse_steps(text: str) -> set[int]:
-    if not (steps := set(map(int, text.split(",")))) <= set(range(1, STEPS + 1)):
-        raise argparse.ArgumentTypeError(f"steps are numbered from 1 to {STEPS}")
+    last = max(STEPS, FILE_STEPS)
+    if not (steps := set(map(int, text.split(",")))) <= set(range(1, last + 1)):
+        raise argparse.ArgumentTypeError(f"steps are numbered from 1 to {last}")
     return steps
 
 
@@ -127,6 +147,8 @@ def parse_options() -> argparse.Namespace:
 
 def main() -> int:
     options, began = parse_options(), time.monotonic()
+    if "files" in map(kind_of, options.seeds):
+        build_clock_library()
     journals = play_seeds(
         "operator", partial(play_seed, options), options.seeds, options.jobs, options.verbose, options.minutes
     )

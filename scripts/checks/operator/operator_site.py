@@ -88,6 +88,8 @@ class Site:
         self.has_racks = False
         # Whether servers advertise names, which resolve through the namespace's hosts file.
         self.has_names = False
+        # Further environment variables of the commands.
+        self.command_variables: dict[str, str] = {}
         self._machines = self._names = 0
 
     def note(self, text: str) -> None:
@@ -278,7 +280,7 @@ class Site:
 
     def _command_environment(self) -> dict[str, str]:
         masters = ",".join(node.master_address for node in self.speakers() or self.masters(self.lost))
-        env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)}
+        env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)} | self.command_variables
         return env | ({"DULSE_MASTER": masters} if masters else {})
 
     def discarded_by(self, words: Sequence[str]) -> set[File]:
