@@ -43,7 +43,7 @@ pub(crate) async fn erase(
     }
     if spared > 0 && !is_json {
         println!(
-            "spared {}, which may belong to an upload in progress: if none is, repeat the command with \
+            "spared {}, which may belong to an upload in progress: if none is running, repeat the command with \
              --older-than 0",
             counted(spared, "leftover chunk")
         );

@@ -78,7 +78,8 @@ pub enum VolumeCommand {
         // A file's chunks are in other volumes than its fid.
         #[arg(long, conflicts_with_all = ["garbage_threshold", "volume"])]
         erase: bool,
-        /// Also erase the deleted volumes and torn tails in the trash.
+        /// Also erase the deleted volumes and torn tails in the trash, and old chunks whose manifests may be in a
+        /// volume that is gone.
         #[arg(long, requires = "erase")]
         yes: bool,
         /// How long an upload must have stored no chunk before an erase deletes its chunks [default: 2d].

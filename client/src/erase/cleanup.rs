@@ -9,6 +9,7 @@ use std::{
 
 use dulse_shared::{
     id::{Fid, Ts, VolumeId},
+    net::peer::PeerError,
     plural::counted,
     protocol::{erase::DeleteVersions, listing::ListedNeedle},
     wire::Code,
@@ -16,12 +17,13 @@ use dulse_shared::{
 
 use super::{
     leftovers::{Evidence, Leftover, deletable},
+    options::EraseOptions,
     surveys::Surveys,
 };
 use crate::{
     admin::clocks::clock_differences,
     error::ClientError,
-    event::Observer,
+    event::Event,
     files::client::Client,
     listing::{Scope, Scratch, Spooled, blocking, fetch_all, holders_of},
     time_range::{now, stamp_before},
@@ -50,40 +52,46 @@ struct Cleaner<'a> {
 pub(super) async fn clean_up(
     client: &Client,
     before: &Surveys,
-    older_than: Duration,
-    observer: &Observer,
+    options: &EraseOptions,
 ) -> Result<Cleanup, ClientError> {
-    let began = now();
+    let observer = &options.observer;
+    let abandoned_before = stamp_before(now(), options.older_than);
     let scratch = Scratch::create().map_err(ClientError::of_scratch)?;
     let spooled = Arc::new(fetch_all(client, Scope::WithExpired, &scratch, observer).await?);
     let searcher = Searcher::new(client, None, observer).await?;
-    // A slow clock hides that a needle has expired, and a fast one that an upload is in progress.
+    // A wrong clock hides that a needle has expired, or that a manifest has not.
     let remains = clock_differences(client, &searcher.servers).await;
-    let abandoned_before = if remains.is_empty() { stamp_before(began, older_than) } else { Ts(0) };
+    let mut is_complete =
+        remains.is_empty() && spooled.problems.is_empty() && !before.may_hide_manifests();
     let mut cleaner = Cleaner { client, searcher, spooled, evidence: Evidence::default(), remains };
     cleaner.delete_expired().await?;
-
-    let is_marked = |needle: &ListedNeedle| needle.chunk_of.is_some();
-    let volumes = cleaner.spooled.volumes.keys().copied().collect();
-    let leftovers = cleaner.unreferenced(volumes, is_marked).await?.into_iter();
-    let leftovers =
-        Vec::from_iter(leftovers.filter_map(|it| {
-            Some(Leftover { fid: it.fid, stamp: it.stamp, upload: it.chunk_of? })
-        }));
-    let is_searched = cleaner.search_manifests(&leftovers, &before.newest_stamps()).await;
-    let mut spared = 0;
-    if is_searched && cleaner.spooled.problems.is_empty() && !before.may_hide_manifests() {
-        let doomed = deletable(&leftovers, &cleaner.evidence, abandoned_before);
-        spared = leftovers.len() - doomed.len();
-        cleaner.delete_leftovers(doomed).await;
-    } else if !leftovers.is_empty() {
-        let count = counted(leftovers.len(), "leftover chunk");
-        cleaner
-            .remains
-            .push(format!("{count} may belong to a manifest that cannot be read, and so remain"));
-        cleaner.remains.extend(cleaner.spooled.problems.iter().cloned());
+    let leftovers = cleaner.leftovers().await?;
+    is_complete &= cleaner.search_manifests(&leftovers, &before.newest_stamps()).await;
+    let unmarked = cleaner.unmarked_chunks().await?;
+    if !is_complete {
+        cleaner.keep_all(leftovers.len() + unmarked.len());
+        return Ok(Cleanup { spared: 0, remains: cleaner.remains });
     }
-    cleaner.name_unmarked_chunks().await?;
+
+    let mut doomed = deletable(&leftovers, &cleaner.evidence, abandoned_before);
+    // The chunks of a file whose manifest awaits a restore look like those of an abandoned upload.
+    if before.lacks_volumes && !options.is_confirmed {
+        let certain = deletable(&leftovers, &cleaner.evidence, Ts(0));
+        if certain.len() < doomed.len() {
+            let count = counted(doomed.len() - certain.len(), "old leftover chunk");
+            observer.notify(Event::Notice(&format!(
+                "{count} may belong to files of a volume that is gone: unless you will restore one, pass --yes"
+            )));
+        }
+        doomed = certain;
+    }
+    let spared = leftovers.len() - doomed.len();
+    cleaner.delete_leftovers(doomed).await;
+    // The vacuum drops the manifests, so no later erase can name these chunks.
+    cleaner.remains.extend(unmarked.chunks(MAX_NAMED).map(|fids| {
+        let fids = named(fids.iter().copied());
+        format!("these were chunks of a deleted or overwritten file; delete them unless you use them: {fids}")
+    }));
     Ok(Cleanup { spared, remains: cleaner.remains })
 }
 
@@ -103,6 +111,27 @@ impl Cleaner<'_> {
             evidence.extend(expired.into_iter().flat_map(|needle| needle.chunks));
         }
         Ok(())
+    }
+
+    /// Reports that `count` chunks stay, because not every manifest is known.
+    fn keep_all(&mut self, count: usize) {
+        if count > 0 {
+            self.remains.push(format!(
+                "{} may belong to a manifest that cannot be read, and so remain: once all can, `dulse ls \
+                 --compare` shows the orphans among them",
+                counted(count, "chunk")
+            ));
+            self.remains.extend(self.spooled.problems.iter().cloned());
+        }
+    }
+
+    async fn leftovers(&self) -> Result<Vec<Leftover>, ClientError> {
+        let volumes = self.spooled.volumes.keys().copied().collect();
+        let marked = self.unreferenced(volumes, |needle| needle.chunk_of.is_some()).await?;
+        let leftover = |it: ListedNeedle| {
+            Some(Leftover { fid: it.fid, stamp: it.stamp, upload: it.chunk_of? })
+        };
+        Ok(marked.into_iter().filter_map(leftover).collect())
     }
 
     /// The wanted needles in these volumes that no listed manifest refers to.
@@ -165,8 +194,7 @@ impl Cleaner<'_> {
                 evidence.extend(needle.chunks.iter().filter(|chunk| *chunk != fid));
             }
         }
-        findings.silent.is_empty()
-            && self.searcher.volumes.keys().all(|id| findings.unsearched(*id).is_none())
+        self.searcher.volumes.keys().all(|id| findings.unsearched(*id).is_none())
     }
 
     async fn delete_leftovers(&mut self, leftovers: Vec<Leftover>) {
@@ -180,18 +208,13 @@ impl Cleaner<'_> {
     }
 
     /// An ended manifest's unmarked chunk may be a file in its own right, so only its owner can delete it.
-    async fn name_unmarked_chunks(&mut self) -> Result<(), ClientError> {
+    async fn unmarked_chunks(&self) -> Result<Vec<Fid>, ClientError> {
         let chunks = &self.evidence.ended - &self.evidence.needed;
         let volumes = chunks.iter().map(|chunk| chunk.volume).collect();
         let is_wanted =
             move |needle: &ListedNeedle| needle.chunk_of.is_none() && chunks.contains(&needle.fid);
         let unmarked = self.unreferenced(volumes, is_wanted).await?;
-        // The vacuum drops the manifests, so no later erase can name these chunks.
-        self.remains.extend(unmarked.chunks(MAX_NAMED).map(|needles| {
-            let fids = named(needles.iter().map(|needle| needle.fid));
-            format!("these were chunks of a deleted or overwritten file; delete them unless you use them: {fids}")
-        }));
-        Ok(())
+        Ok(unmarked.into_iter().map(|needle| needle.fid).collect())
     }
 
     /// Has the volume's primary delete the versions. Returns whether it has.
@@ -209,6 +232,10 @@ impl Cleaner<'_> {
                     left.len(),
                     if are_expired { "expired file" } else { "leftover chunk" },
                 );
+                let error = match error {
+                    ClientError::Peer(PeerError::Refused { message, .. }) => message,
+                    error => error.to_string(),
+                };
                 let fids = named(left.iter().take(MAX_NAMED).map(|(fid, _)| *fid));
                 self.remains
                     .push(format!("volume {volume} still has {count} ({error}), such as {fids}"));

@@ -5,7 +5,9 @@
 
 mod cleanup;
 mod leftovers;
+mod options;
 mod run;
 mod surveys;
 
-pub use run::{EraseOptions, Erased};
+pub use options::EraseOptions;
+pub use run::Erased;

@@ -7,18 +7,17 @@ use dulse_shared::{
     protocol::erase::{EmptyTrash, TrashEntry},
     wire::VolumeVacuum,
 };
-use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{
     cleanup::clean_up,
+    options::EraseOptions,
     surveys::{Generations, Surveys},
 };
 use crate::{
     error::ClientError,
     event::{Event, Observer},
     files::client::Client,
-    listing::DEFAULT_OLDER_THAN,
 };
 
 /// The maximum number of vacuums of one volume. One that was already running keeps recent deletes.
@@ -28,28 +27,13 @@ const RETIREMENT_WAIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);
 const PURGE_LIMIT: Duration = Duration::from_secs(600);
 
-#[derive(Clone, Debug)]
-pub struct EraseOptions {
-    /// Whether to erase the deleted volumes and torn tails in the trash too. If there are any, an erase
-    /// without this fails with [`ClientError::Unconfirmed`].
-    pub is_confirmed: bool,
-    /// How long an upload must have stored no chunk before it counts as abandoned.
-    pub older_than: Duration,
-    pub observer: Observer,
-}
-
-impl Default for EraseOptions {
-    fn default() -> Self {
-        Self { is_confirmed: false, older_than: DEFAULT_OLDER_THAN, observer: Observer::default() }
-    }
-}
-
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub struct Erased {
     /// The number of entries that were purged from the trash.
     pub purged: usize,
-    /// The number of leftover chunks that stay, because their upload may still be in progress.
+    /// The number of leftover chunks that stay, because their upload may still be in progress, or their
+    /// manifest in a volume that is gone.
     pub spared: usize,
     /// What may still hold deleted files. The erase is complete only if this is empty.
     pub remains: Vec<String>,
@@ -58,7 +42,7 @@ pub struct Erased {
 impl Client {
     /// Removes all deleted, overwritten and expired files from the disks. It needs the cluster ports.
     pub async fn erase(&self, options: &EraseOptions) -> Result<Erased, ClientError> {
-        let EraseOptions { is_confirmed, older_than, observer } = options;
+        let EraseOptions { is_confirmed, observer, .. } = options;
         let before = Surveys::take(self, None).await?;
         if before.has_s3 {
             observer.notify(Event::Notice(
@@ -70,7 +54,7 @@ impl Client {
             return Err(ClientError::Unconfirmed(unconfirmed));
         }
         unconfirmed.iter().for_each(|entry| observer.notify(Event::Notice(entry)));
-        let cleanup = clean_up(self, &before, *older_than, observer).await?;
+        let cleanup = clean_up(self, &before, options).await?;
 
         // The stamps of this survey bound what is vacuumed, so it follows the deletes.
         let first = Surveys::take(self, None).await?;

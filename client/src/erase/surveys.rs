@@ -9,7 +9,7 @@ use std::{
 use dulse_shared::{
     id::{Ts, VolumeId},
     protocol::erase::{Survey, SurveyRequest, SurveyedReplica, TrashEntry, TrashKind},
-    wire::GenerationId,
+    wire::{GenerationId, Inventory},
 };
 use futures_util::future::join_all;
 
@@ -23,8 +23,12 @@ pub(super) type Generations = BTreeSet<(VolumeId, GenerationId)>;
 pub(super) struct Surveys {
     pub(super) responses: Vec<(HealthyServer, Survey)>,
     silent: Vec<String>,
+    /// Whether a server that has replicas has not responded.
+    has_silent_replicas: bool,
     /// The volumes that the masters know.
     volumes: BTreeSet<VolumeId>,
+    /// Whether a volume may have been lost or deleted, and so could return from a backup.
+    pub(super) lacks_volumes: bool,
     /// Whether any volume has S3 objects.
     pub(super) has_s3: bool,
     /// The volumes that may need their trash for a repair.
@@ -34,7 +38,7 @@ pub(super) struct Surveys {
 impl Surveys {
     /// Surveys all servers. Deletes after the `first` survey do not count.
     pub(super) async fn take(client: &Client, first: Option<&Self>) -> Result<Self, ClientError> {
-        let volumes = client.inventory().await?.volumes;
+        let Inventory { volumes, settings, .. } = client.inventory().await?;
         let cutoffs = first.map(Self::newest_stamps).unwrap_or_default();
         let ask = |server: HealthyServer| {
             let earlier = first
@@ -48,12 +52,16 @@ impl Surveys {
         let mut surveys = Self {
             responses: Vec::new(),
             silent: Vec::new(),
+            has_silent_replicas: false,
             volumes: volumes.iter().map(|spec| spec.id).collect(),
+            lacks_volumes: volumes.len() + 1 != settings.next_ids.volume_id as usize,
             has_s3: volumes.iter().any(|spec| spec.collection.is_s3()),
             awaiting_repair: BTreeSet::new(),
         };
         let servers = client.health().await?.servers;
-        for response in join_all(servers.into_iter().map(ask)).await {
+        let responses = join_all(servers.clone().into_iter().map(ask)).await;
+        for (server, response) in servers.iter().zip(responses) {
+            surveys.has_silent_replicas |= response.is_err() && server.volumes > 0;
             match response {
                 Ok(response) => surveys.responses.push(response),
                 Err(reason) => surveys.silent.push(reason),
@@ -84,7 +92,7 @@ impl Surveys {
 
     /// Whether some replica's manifests cannot be listed, such as those of one that is set aside.
     pub(super) fn may_hide_manifests(&self) -> bool {
-        !self.silent.is_empty()
+        self.has_silent_replicas
             || self.responses.iter().any(|(_, survey)| !survey.out_of_reach.is_empty())
     }
 
@@ -161,7 +169,10 @@ async fn survey(
     request: SurveyRequest,
 ) -> Result<(HealthyServer, Survey), String> {
     if !server.is_alive() {
-        return Err(format!("{} is not running", server.url));
+        return Err(format!(
+            "{} is not running: start it, or wipe its disks and remove it with `dulse cluster forget`",
+            server.url
+        ));
     }
     match client
         .peers()

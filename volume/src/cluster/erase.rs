@@ -9,6 +9,7 @@ use axum::{
 };
 use dulse_shared::{
     id::VolumeId,
+    plural::counted,
     protocol::{
         clock_report::ClockReport,
         erase::{DeleteVersions, EmptyTrash, Survey, SurveyRequest, SurveyedReplica},
@@ -72,11 +73,16 @@ async fn delete(
     })?;
     let now_secs = store.shared().clock_trust.secs_to_delete_by().filter(|_| are_expired);
     if are_expired && now_secs.is_none() {
-        let message =
-            "the server does not trust its clock: it has just started, or a master's clock differs";
+        let cause = match store.shared().clock_trust.remaining_wait().as_secs().div_ceil(60) {
+            0 => "while a master's clock differs".to_owned(),
+            minutes => {
+                format!("for another {}, because it has just started", counted(minutes, "minute"))
+            }
+        };
+        let message = format!("the server does not trust its clock {cause}");
         return Err(Problem::new(Code::NotReady, message));
     }
-    let delete = move || delete_versions(&volume, &versions, now_secs).map_err(io::Error::other);
+    let delete = move || delete_versions(&volume, &versions, now_secs);
     on_blocking_pool(delete).await.map(Json).map_err(internal)
 }
 

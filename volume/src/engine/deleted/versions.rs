@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use dulse_shared::id::{Fid, Ts};
+use dulse_shared::id::{Fid, NeedleKey, Ts};
 
 use crate::engine::{
     log::{Write, WriteError, enqueue_all},
@@ -10,25 +10,28 @@ use crate::engine::{
     volume::Volume,
 };
 
-/// Deletes those of the versions that are live. With `expired_at_secs`, they must have expired by then.
+/// Deletes those of the versions that are live. With `expired_at_secs`, it fails unless they have expired
+/// by then: the caller may go on to delete their chunks.
 pub(crate) fn delete_versions(
     volume: &Arc<Volume>,
     versions: &[(Fid, Ts)],
     expired_at_secs: Option<u64>,
-) -> Result<(), WriteError> {
+) -> io::Result<()> {
     let attempt = || {
         let mut writes = Vec::new();
         for &(fid, stamp) in versions {
-            let write = deletion(volume, fid, stamp, expired_at_secs);
-            writes.extend(write.map_err(WriteError::Unreadable)?);
+            writes.extend(deletion(volume, fid, stamp, expired_at_secs)?);
         }
-        enqueue_all(volume, writes).into_iter().try_for_each(|outcome| outcome.map(drop))
+        io::Result::Ok(
+            enqueue_all(volume, writes).into_iter().try_for_each(|outcome| outcome.map(drop)),
+        )
     };
-    match attempt() {
+    let outcome = match attempt()? {
         // A needle has changed or moved since it was read.
-        Err(WriteError::NotFound) => attempt(),
+        Err(WriteError::NotFound) => attempt()?,
         outcome => outcome,
-    }
+    };
+    outcome.map_err(io::Error::other)
 }
 
 fn deletion(
@@ -42,10 +45,18 @@ fn deletion(
         RecordReader::of(volume, &live).indexed_frame(live.offset, key, live.body_len())?;
     let has_expired =
         |now_secs| tail.meta.expires_at_secs(tail.ts).is_some_and(|at| at <= now_secs);
-    if tail.ts != stamp || !expired_at_secs.is_none_or(has_expired) {
-        return Ok(None);
+    if tail.ts != stamp {
+        // A manifest that was uploaded again may list the same chunks.
+        return if expired_at_secs.is_some() { Err(not_expired(key)) } else { Ok(None) };
+    }
+    if !expired_at_secs.is_none_or(has_expired) {
+        return Err(not_expired(key));
     }
     // The log knows an erasure-coded version by the stamp 0, because a stub stores no stamps.
     let is_coded = live.dat.stub().is_some_and(|stub| stub.is_in_base(live.offset));
     Ok(Some(Write::Expire { key, cookie, written: if is_coded { Ts::default() } else { stamp } }))
+}
+
+fn not_expired(key: NeedleKey) -> io::Error {
+    io::Error::other(format!("needle {key} has not expired at its primary"))
 }
