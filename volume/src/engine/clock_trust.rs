@@ -6,7 +6,8 @@
 //!
 //! A clock that is behind would make the needles that it stamps look older, for good. So a write is
 //! stamped by the masters' clocks if they are later. One that is far ahead would date all later writes
-//! of the volume, because stamps only rise, so it counts only for a needle with a TTL.
+//! of the volume, because stamps only rise, so it counts only for a needle with a TTL, or if
+//! the masters' clock may be the wrong one.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -36,6 +37,8 @@ pub struct ClockTrust {
     /// Each master's wall time minus this machine's boot time, in nanoseconds. A jump of our wall
     /// clock thus shows before the master's next response.
     masters: Mutex<BTreeMap<String, i128>>,
+    /// That difference for this server's own clock, when it last agreed with a master's.
+    agreed: Mutex<Option<i128>>,
 }
 
 impl ClockTrust {
@@ -43,7 +46,7 @@ impl ClockTrust {
     pub fn new(clock: Clock) -> Self {
         let waits_until =
             clock.boot().plus(WAIT_AFTER_START).max(BootTime::default().plus(WAIT_AFTER_BOOT));
-        Self { clock, waits_until, masters: Mutex::default() }
+        Self { clock, waits_until, masters: Mutex::default(), agreed: Mutex::default() }
     }
 
     /// How much longer expired data is kept because the machine or the process has just started.
@@ -64,25 +67,29 @@ impl ClockTrust {
     /// The time from which a new needle's TTL runs, in nanoseconds since 1970: the later of this
     /// clock and the median of the masters' clocks.
     pub(crate) fn ttl_start_ns(&self) -> u64 {
-        let (own_ns, median_ns) = self.own_and_median_ns();
-        own_ns.max(median_ns)
-    }
-
-    /// The time of any other write: [`Self::ttl_start_ns`], unless this clock is over a minute ahead.
-    pub(crate) fn stamp_ns(&self) -> u64 {
-        let (own_ns, median_ns) = self.own_and_median_ns();
-        let agrees = is_close(i128::from(own_ns) - i128::from(median_ns));
-        if agrees { own_ns.max(median_ns) } else { median_ns }
-    }
-
-    /// This clock's time, and the median of the masters' or else the same. Of two middle clocks the later
-    /// counts, because a needle that expires late is not lost.
-    fn own_and_median_ns(&self) -> (u64, u64) {
         let now = self.clock.read();
+        self.median().map_or(now.wall_ns, |median| time_by(median, now).max(now.wall_ns))
+    }
+
+    /// The time of any other write: [`Self::ttl_start_ns`], unless this clock is known to be over a minute
+    /// ahead. One master alone shows that only if this clock has left it, and not the other way round.
+    pub(crate) fn stamp_ns(&self) -> u64 {
+        let now = self.clock.read();
+        let Some(median) = self.median() else { return now.wall_ns };
+        let is_confirmed = || {
+            let agreeing = self.masters.lock().values().filter(|it| is_close(*it - median)).count();
+            agreeing > 1 || self.agreed.lock().is_some_and(|agreed| is_close(agreed - median))
+        };
+        let is_wrong = !is_close(ahead_ns(now) - median) && is_confirmed();
+        if is_wrong { time_by(median, now) } else { time_by(median, now).max(now.wall_ns) }
+    }
+
+    /// The median of [`Self::masters`]. Of two middle clocks the later counts, because a needle that
+    /// expires late is not lost.
+    fn median(&self) -> Option<i128> {
         let mut masters: Vec<i128> = self.masters.lock().values().copied().collect();
         masters.sort_unstable();
-        let ahead_ns = masters.get(masters.len() / 2).map_or(0, |median| median - ahead_ns(now));
-        (now.wall_ns, u64::try_from(i128::from(now.wall_ns) + ahead_ns).unwrap_or_default())
+        masters.get(masters.len() / 2).copied()
     }
 
     pub(crate) fn report(&self) -> ClockReport {
@@ -100,7 +107,9 @@ impl ClockTrust {
         let now = self.clock.read();
         let difference_ns = i128::from(wall_ns) - i128::from(now.wall_ns);
         self.masters.lock().insert(master.to_owned(), difference_ns + ahead_ns(now));
-        if !is_close(difference_ns) {
+        if is_close(difference_ns) {
+            *self.agreed.lock() = Some(ahead_ns(now));
+        } else {
             tracing::warn!(
                 "the clock of master {master} differs from this server's by {} s: synchronize the \
                  clocks; until then, expired needles are hidden but not deleted",
@@ -139,6 +148,11 @@ impl ClockTrust {
 fn ahead_ns(reading: Reading) -> i128 {
     let boot = reading.boot.since(BootTime::default());
     i128::from(reading.wall_ns) - i128::try_from(boot.as_nanos()).unwrap_or(i128::MAX)
+}
+
+/// The time at `now` by a clock that is `master_ns` ahead of the boot time.
+fn time_by(master_ns: i128, now: Reading) -> u64 {
+    u64::try_from(i128::from(now.wall_ns) + master_ns - ahead_ns(now)).unwrap_or_default()
 }
 
 fn is_close(difference_ns: i128) -> bool {
@@ -192,8 +206,24 @@ mod tests {
             let trust = ClockTrust::new(clock.clone());
             let later_by = |secs: i64| clock.wall_ns().strict_add_signed(secs * 1_000_000_000);
             trust.heard("one", later_by(master_ahead_secs));
+            trust.heard("two", later_by(master_ahead_secs));
             assert_eq!(trust.stamp_ns(), later_by(expected_secs), "{master_ahead_secs}");
         }
+    }
+
+    #[test]
+    fn a_single_master_overrules_only_a_clock_that_has_jumped_away_from_it() {
+        let clock = Clock::manual(NOW_SECS * 1_000_000_000);
+        let trust = ClockTrust::new(clock.clone());
+        let right_ns = clock.wall_ns();
+        let slow_ns = right_ns - 5 * 86_400 * 1_000_000_000;
+        for master_ns in [slow_ns, right_ns, slow_ns, right_ns] {
+            trust.heard("one", master_ns);
+            assert_eq!(trust.stamp_ns(), right_ns);
+        }
+        clock.jump_ahead(8 * 3_600 * SECOND);
+        trust.heard("one", right_ns);
+        assert_eq!(trust.stamp_ns(), right_ns);
     }
 
     #[test]
