@@ -1,6 +1,6 @@
 """Measures large uploads to /submit, the commands on files by fid, and what saving deleted files adds to a vacuum.
 
-    scripts/check fid-files [--only kill|submit|ls|vacuum|commands]... [--scale 0.01]
+    scripts/check fid-files [--only kill|submit|ls|vacuum|commands|saved]... [--scale 0.01]
 
 kill      3 GB by curl with --memory-limit 256MB, while a volume server is killed. Exit 1 unless it reads back.
 submit    1 GB by curl, against `dulse put`.
@@ -8,6 +8,7 @@ ls        One and ten million files: time and memory. Then the p99 of fetches du
           discarded, and for as long without one.
 vacuum    A volume of which 30 % is deleted, with and without --keep-deleted.
 commands  The time of each command that lists, deletes, undeletes or erases, for small files and for photos.
+saved     The server's CPU for an undelete of 10,000 files, beside 3,000 other saved files and beside none.
 """
 
 import argparse
@@ -16,6 +17,7 @@ import filecmp
 import json
 import os
 import random
+import shutil
 import signal
 import statistics
 import struct
@@ -23,6 +25,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
@@ -190,20 +193,26 @@ def vacuum(scratch: Path, scale: float) -> None:
         say(f"vacuum of {files} files of {size} bytes: {times}")
 
 
+def since_now() -> str:
+    """The history of an adopted volume begins with its adoption, so a range must not begin earlier."""
+    return f"--since={datetime.now(UTC).isoformat()}"
+
+
 def time_commands(directory: Path, files: int, size: int) -> None:
     fids = write_volume(directory, 1, files, size)
     wanted = directory.with_suffix(".txt")
     wanted.write_text("\n".join(fids), encoding="ascii")
     with Dulse(directory) as server:
         server.admin("cluster", "wait", "--healthy")
+        since = since_now()
         steps: dict[str, Callable[[], object]] = {
             "ls": lambda: server.admin("ls"),
             "ls --compare": lambda: server.admin("ls", "--compare", wanted),
             "delete": lambda: delete(server, fids),
             "volume vacuum": lambda: server.admin("volume", "vacuum"),
-            "ls --deleted": lambda: server.admin("ls", "--deleted"),
+            "ls --deleted": lambda: server.admin("ls", "--deleted", since),
             "undelete of one": lambda: server.admin("undelete", fids[-1]),
-            "undelete --since": lambda: server.admin("undelete", "--since=1h"),
+            "undelete --since": lambda: server.admin("undelete", since),
             "volume vacuum --erase": lambda: server.admin("volume", "vacuum", "--erase"),
         }
         say(f"{files} files of {size} bytes:")
@@ -219,8 +228,36 @@ def commands(scratch: Path, scale: float) -> None:
         time_commands(scratch / str(size), files, size)
 
 
+def undelete_cpu_seconds(scratch: Path, files: int, saved_files: int) -> float:
+    with tempfile.TemporaryDirectory(dir=scratch) as name:
+        directory = Path(name) / "data"
+        first, *fids = write_volume(directory, 1, files + 1, 4 << 10)
+        with Dulse(directory) as server:
+            server.admin("cluster", "wait", "--healthy")
+            delete(server, [first])
+            server.admin("volume", "vacuum", "--garbage-threshold=0")
+            (original,) = directory.glob("trash/*.saved")
+            for number in range(1, saved_files + 1):
+                shutil.copyfile(original, original.with_name(f"1.{time.time_ns() - number * 10**10}.saved"))
+            original.unlink()
+            since = since_now()
+            delete(server, fids)
+            server.admin("volume", "vacuum", "--garbage-threshold=0")
+            before: float = server.cpu_seconds()
+            if f"{files} restored" not in server.admin("undelete", since):
+                raise ScriptError("not all files are back")
+            return float(server.cpu_seconds()) - before
+
+
+def saved(scratch: Path, scale: float) -> None:
+    files, others = int(10_000 * scale), int(3_000 * scale)
+    rounds = [[undelete_cpu_seconds(scratch, files, count) for count in (0, others)] for _ in range(ROUNDS)]
+    alone, beside = map(statistics.median, zip(*rounds, strict=True))
+    say(f"undelete of {files} files: {alone:.2f} s of CPU, and {beside:.2f} s beside {others} saved files")
+
+
 def main() -> None:
-    parts = {part.__name__: part for part in (kill, submit, ls, vacuum, commands)}
+    parts = {part.__name__: part for part in (kill, submit, ls, vacuum, commands, saved)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", action="append", choices=parts)
     parser.add_argument("--scale", type=positive(float), default=1, help="a factor for the amounts of data")

@@ -68,6 +68,7 @@ class Upgrade:
                 self.submit_large(first, last)
         self.try_rollback()
         self.begin("after finalize-upgrade")
+        self.undeletes.flags = ["--incomplete"]
         self.finalize()
         if self._health()["feature_level"] > old_level:
             # Replicas and stubs that the old binary wrote must also pass a start at the new level.

@@ -26,6 +26,8 @@ class UndeleteLoad(Background):
         self.cluster, self.api, self.ledger = cluster, FidApi(api.masters, QUERY), Ledger()
         # False at a feature level without undelete, where a deleted file must stay deleted.
         self.can_undelete = True
+        # After finalizing, what was deleted before it needs a flag.
+        self.flags: list[str] = []
         self.deleted: list[File] = []
         self.large: list[File] = []
         self.succeeded: list[str] = []
@@ -91,7 +93,7 @@ class UndeleteLoad(Background):
     def _undelete(self, files: list[File]) -> None:
         for file in files:
             file.state = State.UNKNOWN
-        self._run("undelete", *(file.name for file in files))
+        self._run("undelete", *self.flags, *(file.name for file in files))
         for file in files:
             file.state = State.STORED
             self.succeeded.append("undelete")
