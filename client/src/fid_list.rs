@@ -93,10 +93,12 @@ pub(crate) fn for_each_fid(
             table.for_each_fid(reader, &mut visit)?;
             break;
         }
-        if entry.starts_with('#') {
+        if is_comment(entry.as_bytes()) {
             if purpose == Purpose::Comparison && mentioned_fids(entry).next().is_some() {
                 return Err(refusal(number, &line, COMMENTED_FID));
             }
+        } else if may_be_heading && entry.starts_with("sep=") {
+            // Excel names its delimiter, which the heading shows too.
         } else if !is_null(entry.trim_matches([',', ';', '\t'])) {
             let is_heading =
                 std::mem::take(&mut may_be_heading) && entry.eq_ignore_ascii_case(COLUMN);
@@ -195,7 +197,7 @@ impl Table {
     fn fid_in(&self, row: &ByteRecord) -> Result<Option<Fid>, String> {
         let cell = String::from_utf8_lossy(row.get(self.fid_column).unwrap_or_default());
         let fid = parse_entry(&cell);
-        let is_comment = row.get(0).is_some_and(|first| first.starts_with(b"#"));
+        let is_comment = row.get(0).is_some_and(is_comment);
         if is_comment && fid.is_some() {
             return Err(COMMENTED_FID.to_owned());
         }
@@ -227,11 +229,25 @@ fn rows(source: impl Read, delimiter: u8) -> impl Iterator<Item = csv::Result<By
     builder.from_reader(source).into_byte_records()
 }
 
+/// A spreadsheet's error, such as `#N/A`, stands for a value that is lost.
+fn is_comment(text: &[u8]) -> bool {
+    let is_error = |rest: &[u8]| {
+        !rest.is_empty() && rest.iter().all(|it| it.is_ascii_uppercase() || b"/0!?".contains(it))
+    };
+    text.strip_prefix(b"#").is_some_and(|rest| !is_error(rest))
+}
+
 fn is_null(text: &str) -> bool {
     ["", "\\N", "NULL"].iter().any(|null| text.eq_ignore_ascii_case(null))
 }
 
 fn refusal(number: u64, line: &[u8], why: &str) -> io::Error {
+    let is_rule = line.starts_with(b"--") && line.iter().all(|byte| b"-+ ".contains(byte));
+    let why = if is_rule {
+        "belongs to a printed table: export it with `psql -At`, `psql --csv` or `Export-Csv`"
+    } else {
+        why
+    };
     io::Error::other(format!("line {number} {why}. The line is {:?}", excerpt(line)))
 }
 
@@ -309,6 +325,7 @@ mod tests {
             "3,01637037d6\n\\N\nNULL\n4,02637037d6\n",
             "FID,name\n\"3,01637037d6\",\"a\ncat\"\n,\n,no file\n\"4,02637037d6\",a dog.jpg\n,\n",
             "Size,Time,fid\r\n512,1767225600,\"3,01637037d6\"\r\n7,1767225600,\"4,02637037d6\"\r\n",
+            "sep=;\nfid;name\n3,01637037d6;a\n4,02637037d6;b\n",
             "#,fid\n1,\"3,01637037d6\"\n2,\"4,02637037d6\"\n",
             ";\nname;fid\ncat.jpg;3,01637037d6\ndog.jpg;4,02637037d6\n",
             "fid|url\n3,01637037d6|http://host/3/01637037d6/cat.jpg\n\\N|\n4,02637037d6|\n",
@@ -384,6 +401,9 @@ mod tests {
             ("fid,name\n\"3,01637037d6\",cat.jpg\nnone,dog.jpg\n", "line 3 has no fid"),
             ("name;fid\n#1.jpg;3,01637037d6\n", "line 2 begins with #"),
             ("fid;fid\n3,01637037d6;4,02637037d6\n", "several columns"),
+            ("fid;name\n3,01637037d6;a\n#N/A;b\n", "line 3 has no fid"),
+            ("3,01637037d6\n#REF!\n", "line 2 is not one fid"),
+            (" id | fid\n----+-----\n", "line 2 belongs to a printed table"),
             ("\n", "lists no fid"),
             ("fid\n", "lists no fid"),
         ] {

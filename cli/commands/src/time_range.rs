@@ -20,7 +20,7 @@ pub(crate) fn parse_given_time(text: &str) -> Result<GivenTime, String> {
     if let Some(timestamp) = Timestamp::parse(text) {
         return Ok(GivenTime { time: timestamp.start().into(), is_age: false });
     }
-    let expected = |_| "expected an age such as 2h, a date, or a time with its zone such as 2027-01-05T12:00:00Z";
+    let expected = |_| "expected an age such as 2h, a date, or a time that ends in its zone, such as 2027-01-05T12:00:00Z or 2027-01-05 13:00+01";
     let now = UNIX_EPOCH + Duration::from_nanos(Clock::System.wall_ns());
     let age = parse_duration(text).map_err(expected)?;
     Ok(GivenTime { time: now.checked_sub(age).unwrap_or(UNIX_EPOCH), is_age: true })

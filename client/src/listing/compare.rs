@@ -83,7 +83,17 @@ impl FileComparison {
     ) -> Result<Counts, ClientError> {
         let Self { spooled, wanted, collection, cutoff } = self;
         let mut join = Join { spooled, wanted, cutoff: *cutoff, counts: Counts::default() };
-        conclude(join.run(collection.as_ref(), visit), &[]).map(|()| join.counts)
+        let mut collections = join.collections_used().map_err(ClientError::of_scratch)?;
+        if let Some(only) = collection {
+            collections.retain(|used| used == only);
+            if collections.is_empty() && spooled.problems.is_empty() {
+                return Err(ClientError::Invalid(format!(
+                    "the list has no file of the collection {:?}",
+                    only.as_str()
+                )));
+            }
+        }
+        conclude(join.run(&collections, visit), &[]).map(|()| join.counts)
     }
 
     /// Fails if the listing is incomplete or clocks are apart. No file then counts as an orphan.

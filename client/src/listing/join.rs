@@ -59,21 +59,11 @@ struct Manifests {
 impl Join<'_> {
     pub(super) fn run(
         &mut self,
-        collection: Option<&Collection>,
+        collections: &HashSet<Collection>,
         mut visit: impl FnMut(Difference) -> io::Result<()>,
     ) -> io::Result<()> {
         let Self { spooled, wanted, cutoff, .. } = *self;
         let manifests = self.examine_chunks()?;
-        let mut collections = self.collections_used()?;
-        if let Some(only) = collection {
-            collections.retain(|used| used == only);
-            if collections.is_empty() && spooled.problems.is_empty() {
-                return Err(io::Error::other(format!(
-                    "the list has no file of the collection {:?}",
-                    only.as_str()
-                )));
-            }
-        }
         let counts = &mut self.counts;
         counts.orphans = spooled.problems.is_empty().then_some(0);
         let mut newest_wanted = Ts::default();
@@ -120,7 +110,7 @@ impl Join<'_> {
     }
 
     /// The collections in which the list has a file. A stale or mistyped fid may name any volume.
-    fn collections_used(&self) -> io::Result<HashSet<Collection>> {
+    pub(super) fn collections_used(&self) -> io::Result<HashSet<Collection>> {
         let wanted = self.wanted;
         let mut collections = HashSet::new();
         for id in wanted.fids.volumes() {

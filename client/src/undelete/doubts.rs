@@ -136,6 +136,6 @@ fn describe(lapses: &[(Ts, VolumeId)]) -> Option<String> {
     let until = stamp_text(Ts(until.0.saturating_add(1_000_000_000)));
     Some(format!(
         "volume {id} has not kept all files that were deleted until {until}{others}, because of --keep-deleted, \
-         an erase, an upgrade, a restore, a lost server or a lack of space: choose a later --since"
+         an erase, an upgrade, a restore, a lost server or a lack of space: pass a --since from that time on"
     ))
 }

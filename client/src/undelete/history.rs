@@ -15,6 +15,9 @@ use crate::time_range::TimeRange;
 /// A server's position in the list of all.
 pub(super) type ServerNumber = usize;
 
+/// The place by which a server finds a needle's live record.
+const LIVE_RECORD: RecordPlace = RecordPlace { saved_at: None, offset: 0 };
+
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) histories: BTreeMap<Fid, History>,
@@ -26,9 +29,11 @@ pub(crate) struct Findings {
     complete_after: BTreeMap<VolumeId, Ts>,
     pub(super) members: BTreeMap<VolumeId, BTreeMap<ServerNumber, Member>>,
     /// The servers that have not completed a search, each with the reason.
-    pub(crate) silent: BTreeMap<ServerNumber, String>,
+    pub(super) silent: BTreeMap<ServerNumber, String>,
     /// The servers that have left out a part of their trash, each with the reason.
     pub(super) unread: BTreeSet<(ServerNumber, String)>,
+    /// The volumes that have a TTL.
+    pub(super) expiring: BTreeSet<VolumeId>,
     /// The longest `--keep-deleted` of any server.
     pub(super) keep_deleted: Option<Duration>,
 }
@@ -44,8 +49,8 @@ pub(super) struct Member {
 pub(crate) struct History {
     /// In the order of their stamps. A version ends again after its volume is restored from a backup.
     pub(crate) ended: Vec<EndedVersion>,
-    /// The newest version that a member has reported as live.
-    reported_live: Option<Version>,
+    /// The newest version that a member has reported as live. Its end is [`Period::PRESENT`].
+    reported_live: Option<EndedVersion>,
 }
 
 pub(crate) struct EndedVersion {
@@ -65,8 +70,17 @@ impl Findings {
             }
             SearchLine::Live(version) => {
                 let live = &mut self.histories.entry(version.needle.fid).or_default().reported_live;
-                if live.as_ref().is_none_or(|known| known.needle.stamp < version.needle.stamp) {
-                    *live = Some(version);
+                if live
+                    .as_ref()
+                    .is_none_or(|known| known.version.needle.stamp < version.needle.stamp)
+                {
+                    let copies = vec![(server, LIVE_RECORD)];
+                    *live = Some(EndedVersion {
+                        version,
+                        ended: Period::PRESENT,
+                        is_overwritten: false,
+                        copies,
+                    });
                 }
             }
             SearchLine::Member { volume, device, problem, newest_stamp } => {
@@ -129,6 +143,13 @@ impl Findings {
     }
 }
 
+impl EndedVersion {
+    /// The stamp of this version, if it is live.
+    pub(super) fn live_stamp(&self) -> Option<Ts> {
+        (self.ended == Period::PRESENT).then_some(self.version.needle.stamp)
+    }
+}
+
 impl History {
     fn add_ended(
         &mut self,
@@ -155,11 +176,16 @@ impl History {
     /// The live version. One member may report it while another already knows of its end. A saved file
     /// proves no end, because it may be older than a restore of the volume.
     pub(crate) fn live(&self) -> Option<&Version> {
+        self.live_record().map(|live| &live.version)
+    }
+
+    /// The live version with its place, from which it can be written again.
+    pub(super) fn live_record(&self) -> Option<&EndedVersion> {
         let has_ended = |live: &Version| {
             let ends = self.ended.iter().filter(|it| it.version.needle.stamp == live.needle.stamp);
             ends.flat_map(|it| &it.copies).any(|(_, place)| place.saved_at.is_none())
         };
-        self.reported_live.as_ref().filter(|live| !has_ended(live))
+        self.reported_live.as_ref().filter(|live| !has_ended(&live.version))
     }
 
     /// Whether the live version is the same as one that has ended.
@@ -203,7 +229,7 @@ impl History {
     }
 
     fn versions(&self) -> impl Iterator<Item = &Version> {
-        self.ended.iter().map(|known| &known.version).chain(&self.reported_live)
+        self.ended.iter().chain(&self.reported_live).map(|known| &known.version)
     }
 }
 

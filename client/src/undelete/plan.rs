@@ -95,8 +95,12 @@ pub(super) fn plan(
         needle.chunks.iter().copied().filter(|chunk| *chunk != fid).collect();
     let mut chunks = Vec::new();
     for chunk in listed {
-        let wanted = chunk_version(findings.histories.get(&chunk), file.map(|file| file.ended));
-        chunks.extend(wanted.map_err(|why| Outcome::Failed(format!("its chunk {chunk} {why}")))?);
+        let history = findings.histories.get(&chunk);
+        let ended = chunk_version(history, file.map(|file| file.ended));
+        let ended = ended.map_err(|why| Outcome::Failed(format!("its chunk {chunk} {why}")))?;
+        // A live chunk would expire before the manifest, whose TTL starts again.
+        let is_renewed = file.is_some() && findings.expiring.contains(&chunk.volume);
+        chunks.extend(ended.or(history.filter(|_| is_renewed).and_then(History::live_record)));
     }
     if file.is_none() && chunks.is_empty() {
         return Err(if wanted.is_some() { Outcome::Differs } else { Outcome::Unchanged });
@@ -204,9 +208,11 @@ mod tests {
     #[test]
     fn a_large_file_returns_with_the_chunks_that_it_lacks_or_not_at_all() {
         let lines = || [deleted(version(2, 3, 1), 21), SearchLine::Live(version(3, 4, 1))];
-        let whole = found(lines().into_iter().chain([deleted(manifest(5, &[2, 3]), 20)]));
+        let mut whole = found(lines().into_iter().chain([deleted(manifest(5, &[2, 3]), 20)]));
         assert_eq!(files_in(&whole, RANGE), BTreeSet::from([fid(1)]));
         assert_eq!(written(&whole, DELETES), Ok(vec![3, 5]));
+        whole.expiring.insert(fid(3).volume);
+        assert_eq!(written(&whole, DELETES), Ok(vec![3, 4, 5]), "every TTL starts again");
         let broken = found(lines().into_iter().chain([deleted(manifest(5, &[2, 3, 4]), 20)]));
         assert!(matches!(written(&broken, DELETES), Err(Outcome::Failed(_))));
     }

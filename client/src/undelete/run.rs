@@ -5,7 +5,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use dulse_shared::id::{Collection, Fid, Ts};
+use dulse_shared::{
+    id::{Collection, Fid, Ts},
+    protocol::clock_report::CLOCK_TOLERANCE,
+};
 
 use super::{
     history::Findings,
@@ -17,7 +20,7 @@ use crate::{
     error::ClientError,
     event::{Event, Observer, Outcome},
     files::client::Client,
-    time_range::TimeRange,
+    time_range::{TimeRange, now},
 };
 
 /// How often a file is searched for again, after a vacuum has moved it or a write has failed.
@@ -121,6 +124,11 @@ impl Client {
 
 impl UndeleteOptions {
     fn selection(&self) -> Result<Selection, ClientError> {
+        if self.since.is_some_and(|since| since > now() + CLOCK_TOLERANCE) {
+            return Err(ClientError::Invalid(
+                "--since is in the future: check its date and its zone".to_owned(),
+            ));
+        }
         if self.since.is_some() {
             let range = TimeRange::new(self.since, self.until)?;
             return Ok(Selection::Range { range, may_overwrite: self.overwrite });
@@ -142,6 +150,11 @@ impl Run<'_> {
     ) -> Result<(), ClientError> {
         let mut plans = Vec::new();
         for fid in fids {
+            if !self.searcher.volumes.contains_key(&fid.volume) {
+                let cause = "its volume was deleted, or belongs to S3: a deleted one stays in its server's trash for a day";
+                self.note(fid, Outcome::Failed(cause.to_owned()));
+                continue;
+            }
             match plan(&findings, fid, self.selection) {
                 Ok(plan) => plans.push(plan),
                 Err(outcome) => self.note(fid, outcome),

@@ -71,6 +71,14 @@ impl<'a> Searcher<'a> {
         self.volumes.get(&id).is_some_and(is_wanted)
     }
 
+    fn no_findings(&self) -> Findings {
+        let mut findings = Findings::default();
+        findings
+            .expiring
+            .extend(self.volumes.values().filter(|spec| !spec.ttl.is_none()).map(|spec| spec.id));
+        findings
+    }
+
     /// Finds all versions of the fids that were deleted or overwritten in `range`, and of their chunks.
     pub(super) async fn in_range(&self, range: TimeRange) -> Result<Findings, ClientError> {
         // A manifest of another collection shows which needles of this one are its chunks.
@@ -91,7 +99,7 @@ impl<'a> Searcher<'a> {
         since: Ts,
         is_wanted: Filter<'_>,
     ) -> Result<Findings, ClientError> {
-        let mut findings = Findings::default();
+        let mut findings = self.no_findings();
         self.ask_all(&Search::Since(since), is_wanted, &mut findings).await?;
         findings.end_search(self.volumes.keys().copied());
         Ok(findings)
@@ -99,7 +107,7 @@ impl<'a> Searcher<'a> {
 
     /// Finds all versions of these fids, and of their chunks.
     pub(super) async fn of_fids(&self, fids: BTreeSet<Fid>) -> Result<Findings, ClientError> {
-        let mut findings = Findings::default();
+        let mut findings = self.no_findings();
         self.add_histories(fids, &mut findings).await?;
         Ok(findings)
     }

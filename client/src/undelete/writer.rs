@@ -129,7 +129,8 @@ impl<'a> Writer<'a> {
 
     /// Writes the manifest last, so that the file is never visible without its chunks.
     async fn write_file(&self, plan: &FilePlan<'_>) -> Result<(), Failure> {
-        let chunks = stream::iter(&plan.chunks).map(|chunk| self.write(chunk, None)).boxed();
+        let chunks =
+            stream::iter(&plan.chunks).map(|chunk| self.write(chunk, chunk.live_stamp())).boxed();
         chunks.buffer_unordered(CHUNKS_AT_ONCE).try_collect::<()>().await?;
         match plan.file {
             Some(file) => self.write(file, plan.live).await,

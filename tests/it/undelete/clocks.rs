@@ -114,6 +114,37 @@ fn a_command_whose_own_clock_is_wrong_undeletes_only_named_files() {
 }
 
 #[test]
+fn the_ttl_of_an_overwritten_large_file_starts_again_for_its_chunks_too() {
+    let cluster = Cluster::start(5 * 24 * HOUR);
+    let site = &cluster.site;
+    let (manifest, _) = site.store_chunks("&ttl=10d", &body(1, 150));
+    let fid = site.store("&ttl=10d", "cm=true", &manifest);
+    cluster.set_clocks();
+    site.try_put(&fid, b"small").unwrap();
+    let since = time_text(cluster.master_clock.wall_ns() / 1_000_000 - 60_000);
+    let words = ["undelete", &fid, "--overwrite", "--since", &since];
+    eventually("the server hears the master's time", LIMIT, || {
+        site.command(&words).status.success().then_some(())
+    });
+    cluster.jump_ahead(9 * 24 * HOUR);
+    assert_eq!(site.read(&fid), Some(body(1, 150)));
+    cluster.stop();
+}
+
+#[test]
+fn an_erase_under_a_clock_that_is_ahead_keeps_the_chunks_of_a_file_that_only_seems_expired() {
+    let cluster = Cluster::start(Duration::ZERO);
+    let site = &cluster.site;
+    let (manifest, _) = site.store_chunks_with("", "chunkOf=00c0ffee12345678", &body(1, 150));
+    let fid = site.store("", "cm=true&ttl=6h", &manifest);
+    cluster.volume_clock.jump_ahead(8 * HOUR);
+    site.expect(1, "volume vacuum --erase --older-than=0");
+    cluster.volume_clock.jump_back(8 * HOUR);
+    assert_eq!(site.read(&fid), Some(body(1, 150)));
+    cluster.stop();
+}
+
+#[test]
 fn an_erase_deletes_expired_files_once_the_server_trusts_its_clock() {
     let cluster = Cluster::start(HOUR);
     let site = &cluster.site;

@@ -105,6 +105,7 @@ fn a_range_restores_last_versions_or_with_overwrite_what_each_fid_held_before_it
     site.expect(2, "undelete --since=1h --until=2h");
     assert!(site.expect(2, "undelete --since=1h --overwrite").contains("pass --since 20"));
     site.expect(0, "undelete --since=2020-01-01 --dry-run");
+    assert!(site.expect(1, "undelete --since=2999-01-01").contains("in the future"));
 }
 
 #[test]

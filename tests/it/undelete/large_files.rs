@@ -9,11 +9,13 @@ use serde_json::json;
 
 use super::{VACUUM, files_with};
 use crate::{
+    backup::commands::{back_up, succeeds},
     capacity::{mount_point, on_small_disk},
-    harness::{Role, Server},
+    harness::{Role, Server, eventually},
     http::{attempt, raw, runtime, send},
     needles::body,
-    site::Site,
+    scrubs::damage,
+    site::{LIMIT, Site},
 };
 
 const MARK: &str = "chunkOf=00c0ffee12345678";
@@ -106,6 +108,47 @@ fn an_erase_only_names_an_unmarked_chunk_and_keeps_one_that_another_file_shares(
         "{printed}"
     );
     assert_eq!(site.read(&sharing), Some(body(2, 150)));
+}
+
+#[test]
+fn an_erase_keeps_the_chunks_of_a_manifest_whose_volume_awaits_a_restore() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let fid = site.store("", "cm=true", &site.store_chunks_with("parts", MARK, &body(1, 150)).0);
+    let (volume, _) = fid.split_once(',').unwrap();
+    let backup = back_up(&server);
+    site.expect(0, &format!("volume delete {volume} --yes"));
+    eventually("the trash", LIMIT, || {
+        files_with(server.dir(), b"film.mp4").first()?.contains("trash").then_some(())
+    });
+    site.expect(0, "volume vacuum --erase --yes");
+
+    assert!(
+        site.expect(0, "volume vacuum --erase --older-than=0").contains("a volume that is gone")
+    );
+    succeeds(&server, &format!("volume restore {volume} --from"), backup.path());
+    assert_eq!(site.read(&fid), Some(body(1, 150)));
+}
+
+#[test]
+fn an_erase_deletes_and_names_no_chunk_while_a_manifest_cannot_be_read() {
+    let server = Server::builder().start();
+    let site = Site::of(&server, &server);
+    let (unmarked, chunks) = site.store_chunks("", &body(1, 150));
+    site.delete(&format!("{}?cm=false", site.store("", "cm=true", &unmarked)));
+    let (_, marked) = site.store_chunks_with("", MARK, &body(2, 50));
+    site.store(
+        "",
+        "cm=true",
+        json!({"name": "unreadable", "chunks": [{"fid": marked[0], "size": 50}]})
+            .to_string()
+            .as_bytes(),
+    );
+    damage(&server, b"unreadable");
+
+    let printed = site.expect(1, "volume vacuum --erase --older-than=0");
+    assert!(printed.contains("3 chunks may belong") && !printed.contains(&chunks[0]), "{printed}");
+    assert_eq!(site.read(&marked[0]), Some(body(2, 50)));
 }
 
 #[test]

@@ -85,7 +85,7 @@ impl LsArgs {
         if leftovers > 0 {
             eprintln!(
                 "left out {} of uploads that are in progress, abandoned or overwritten: `dulse volume vacuum \
-                 --erase` deletes those that are over",
+                 --erase` deletes them, unless their upload may still be running",
                 counted(leftovers, "leftover chunk")
             );
         }
@@ -131,5 +131,5 @@ async fn print<T: Send + 'static>(
 }
 
 fn to_exit(error: ClientError) -> Exit {
-    failure(error, "see `dulse status`")
+    failure(error, "see the causes above, and `dulse status`")
 }

@@ -62,6 +62,12 @@ fn locate(store: &Store, request: &Undelete) -> io::Result<Located> {
         None => {
             let volume =
                 store.volume(id).ok_or_else(|| io::Error::other("the replica has moved"))?;
+            // No record begins at this offset, so it stands for the live one, whose TTL is to start again.
+            if request.place.offset == 0 {
+                return volume
+                    .locate(request.fid.key)
+                    .ok_or_else(|| io::Error::other("it has been deleted"));
+            }
             EndedVersions::of(&volume)?.records
         }
         Some(at) => {
