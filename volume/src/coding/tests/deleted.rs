@@ -360,9 +360,6 @@ fn an_automatic_vacuum_does_not_purge_saved_files_for_its_own_space() {
 fn assert_is_fixture(rig: &Rig<'_>, name: &str) -> std::path::PathBuf {
     let path = rig.volume.dir().trash().saved_files().unwrap().remove(0).path;
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(name);
-    if !fixture.exists() {
-        std::fs::write(&fixture, rig.disk.contents(&path).unwrap()).unwrap();
-    } // ONCE
     assert!(rig.disk.contents(&path).unwrap() == std::fs::read(fixture).unwrap());
     path
 }
