@@ -89,6 +89,7 @@ fn a_volume_is_not_over_by_a_clock_that_is_not_believed() {
     assert_eq!(look(), (false, false), "not for an hour yet");
     rig.clock().jump_back(LIFETIME);
     assert_eq!(look(), (false, true));
+    rig.watch(Duration::ZERO);
     rig.put(2, b"it takes writes").unwrap();
     rig.watch(LIFETIME);
     let trust = &rig.opener.shared.clock_trust;

@@ -37,7 +37,9 @@ impl History {
         }
         if key == ERROR_KEY {
             let answer = self.cluster.visit(place.bucket, "GET /missing", &[]).await;
-            reached.push(("/missing".to_owned(), answer.headers.contains_key("etag")));
+            // No object is HTML, unlike the gateway's own error page.
+            let is_object = !answer.headers["content-type"].as_bytes().starts_with(b"text/html");
+            reached.push(("/missing".to_owned(), is_object));
         }
         for (path, is_served) in reached {
             self.outcome.answers.insert((OPERATION, is_served));
