@@ -260,7 +260,7 @@ impl fmt::Display for Obstacle {
                 "{master} was removed from the cluster: move its master directory aside, start it \
                  and run `{}`, or stop it, remove it from --peers on every master and restart them \
                  one at a time",
-                ShellCommand::new("dulse cluster masters add").arg(master.to_string())
+                ShellCommand::new("dulse cluster masters add").arg(master)
             ),
             Self::Rejoining(master) => {
                 write!(f, "{master} lost its directory and is rejoining: wait for its vote")
@@ -269,7 +269,7 @@ impl fmt::Display for Obstacle {
                 f,
                 "the list omits the master {master}: add it to --peers on every master, or run \
                  `{}`",
-                ShellCommand::new("dulse cluster masters remove").arg(master.to_string())
+                ShellCommand::new("dulse cluster masters remove").arg(master)
             ),
             Self::EvenCount(count) => write!(
                 f,

@@ -143,10 +143,10 @@ fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction
     };
     if members.values().all(|peer| *peer != me.address) {
         let here = &me.address.address;
-        let status = ShellCommand::new("dulse status").option("--master", ask.to_string());
+        let status = ShellCommand::new("dulse status").option("--master", ask);
         let add = ShellCommand::new("dulse cluster masters add")
             .arg(here.to_string())
-            .option("--master", ask.to_string());
+            .option("--master", ask);
         return Step::NeedsOperator(format!(
             "the cluster of {ask} has no master at {here} yet. It is added automatically once all \
              masters run with the same --peers (see `{status}`), or by `{add}`"
