@@ -52,12 +52,30 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks a directory until the returned file is closed. Fails with `WouldBlock` if it is already
-/// locked. A lock file would not be safe: it could be deleted, recreated and locked a second time.
-pub fn lock_dir(path: &Path) -> io::Result<File> {
+/// An exclusive lock on a directory, which ends when this is dropped.
+#[derive(Debug)]
+pub struct DirLock(File);
+
+impl DirLock {
+    /// The metadata of the locked directory, even if it has been removed.
+    pub fn metadata(&self) -> io::Result<fs::Metadata> {
+        self.0.metadata()
+    }
+}
+
+impl Drop for DirLock {
+    /// Closing would not unlock while a child process, before its `exec`, shares the descriptor.
+    fn drop(&mut self) {
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+/// Locks a directory. Fails with `WouldBlock` if it is already locked. A lock file would not be
+/// safe: it could be deleted, recreated and locked a second time.
+pub fn lock_dir(path: &Path) -> io::Result<DirLock> {
     let dir = File::open(path)?;
     flock(&dir, FlockOperation::NonBlockingLockExclusive)?;
-    Ok(dir)
+    Ok(DirLock(dir))
 }
 
 /// Like [`Path::parent`], but returns `.` for a bare file name.
@@ -99,6 +117,15 @@ mod tests {
         lock_dir(dir.path()).unwrap();
         let missing = lock_dir(&dir.path().join("missing"));
         assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_lock_ends_although_a_child_still_shares_its_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = lock_dir(dir.path()).unwrap();
+        let _inherited = held.0.try_clone().unwrap();
+        drop(held);
+        lock_dir(dir.path()).unwrap();
     }
 
     #[test]

@@ -49,7 +49,7 @@ const RESTORED_MANIFEST: &str = "backup.restored.json";
 #[derive(Debug)]
 pub struct BackupDir {
     path: PathBuf,
-    _lock: File,
+    _lock: disk::DirLock,
     _share_lock: Option<File>,
 }
 

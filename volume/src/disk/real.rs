@@ -14,7 +14,7 @@ use std::{
 };
 
 use dulse_shared::{
-    disk::{create_dir, fsync_dir, lock_dir, parent},
+    disk::{DirLock, create_dir, fsync_dir, lock_dir, parent},
     platform::{evict, space_at},
     protocol::disk_progress::DiskProgress,
 };
@@ -116,7 +116,7 @@ fn is_apple_double(path: &Path) -> bool {
 }
 
 #[derive(Debug)]
-struct RealLock(File);
+struct RealLock(DirLock);
 
 impl Lock for RealLock {
     fn is_removed(&self) -> bool {

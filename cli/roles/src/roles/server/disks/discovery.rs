@@ -5,13 +5,16 @@
 //! known disk that cannot be read, or a new disk that is not mounted.
 
 use std::{
-    fs::File,
     io,
     path::{Path, PathBuf},
 };
 
 use dulse_backup::directory::BackupDir;
-use dulse_shared::{disk::lock_dir, id::ServerId, process::Exit};
+use dulse_shared::{
+    disk::{DirLock, lock_dir},
+    id::ServerId,
+    process::Exit,
+};
 use dulse_volume::disk::DataDirError;
 
 use super::{
@@ -189,7 +192,7 @@ pub fn is_listed_on(other: &Path, dir: &Path) -> bool {
     roster.knows(&name_of(&dir.components().collect::<PathBuf>()))
 }
 
-fn lock_all(dirs: &[PathBuf]) -> Result<Vec<File>, Exit> {
+fn lock_all(dirs: &[PathBuf]) -> Result<Vec<DirLock>, Exit> {
     let mut locks = Vec::new();
     for (index, dir) in dirs.iter().enumerate() {
         let locked = lock_dir(dir);
