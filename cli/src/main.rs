@@ -22,7 +22,13 @@ use dulse_shared::version::{self, Build};
 
 fn main() -> ExitCode {
     version::set(Build { version: env!("BUILD_VERSION"), is_optimized: !cfg!(unoptimized) });
-    match dispatch::run(std::env::args_os().collect()) {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    // An image worker starts for each thumbnail, and the parser would triple the cost of that.
+    if let Some(exit) = dulse_image::run_if_worker(&arguments) {
+        return exit;
+    }
+    dulse_image::enable_worker_processes();
+    match dispatch::run(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(exit) => exit.report(),
     }

@@ -157,6 +157,21 @@ const LAYERS: &[(&str, &[&str])] = &[
             "mount_table",
         ],
     ),
+    (
+        "image/src/",
+        &[
+            "queue",
+            "supervisor",
+            "worker",
+            "render",
+            "colours",
+            "encode",
+            "decode",
+            "metadata",
+            "limits",
+            "transform",
+        ],
+    ),
     ("shared/codec/src/", &["code", "kernel", "error", "field", "md5"]),
     (
         "volume/src/",

@@ -2,10 +2,13 @@
 //!
 //! - `limit`: the limit and where it comes from. `cgroup` reads that of a container or service.
 //! - `pool`: the shares.
+//! - `cache`: a cache that stays within a share.
 
+mod cache;
 mod cgroup;
 mod limit;
 mod pool;
 
+pub use cache::FifoCache;
 pub use limit::{LimitSource, MemoryLimit};
 pub use pool::Pool;

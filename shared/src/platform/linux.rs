@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ffi::CStr,
     fs::{self, File},
     io,
     os::fd::AsRawFd,
@@ -11,7 +12,8 @@ use std::{
 use rustix::{
     fs::{AtFlags, CWD, Mode, OFlags, StatVfs, StatVfsMountFlags, fstatvfs, linkat, open, statvfs},
     io::Errno,
-    process::{Resource, getrlimit},
+    process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit},
+    thread::set_name,
     time::ClockId,
 };
 
@@ -72,6 +74,23 @@ pub(crate) fn memory_bytes() -> Option<u64> {
 /// The highest open file limit that the process may set for itself. `None` means unlimited.
 pub fn max_open_files() -> Option<u64> {
     getrlimit(Resource::Nofile).maximum
+}
+
+/// A path that starts this process's own binary, even after an upgrade has replaced its file.
+pub fn own_program() -> io::Result<PathBuf> {
+    Ok("/proc/self/exe".into())
+}
+
+/// Prepares a helper process that may be lost at any time: its allocations fail beyond
+/// `memory_bytes`, it is the OOM killer's first choice, and no handler collects its core.
+pub fn make_expendable(name: &CStr, memory_bytes: u64) -> io::Result<()> {
+    // A container may have a read-only `/proc`. The limit holds without this.
+    let _ = fs::write("/proc/self/oom_score_adj", "1000");
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    // The process would be named `exe`, after `own_program`.
+    set_name(name)?;
+    let bytes = Some(getrlimit(Resource::Data).current.unwrap_or(u64::MAX).min(memory_bytes));
+    Ok(setrlimit(Resource::Data, Rlimit { current: bytes, maximum: bytes })?)
 }
 
 /// A path by which an open file can be opened again, with other flags.

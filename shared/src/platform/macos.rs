@@ -1,7 +1,7 @@
 //! Information about a macOS system and its file systems.
 
 use std::{
-    ffi::OsString,
+    ffi::{CStr, OsString},
     fs::File,
     io,
     net::SocketAddr,
@@ -74,6 +74,16 @@ pub fn max_open_files() -> Option<u64> {
     let granted = sysctl("kern.maxfilesperproc").and_then(|text| text.parse().ok());
     let hard = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
     Some(hard.min(granted.unwrap_or(OPEN_MAX)))
+}
+
+/// The path of this process's binary, where an upgrade may have put another version.
+pub fn own_program() -> io::Result<PathBuf> {
+    std::env::current_exe()
+}
+
+/// Does nothing, because macOS has neither an OOM killer nor a limit that allocations obey.
+pub fn make_expendable(_name: &CStr, _memory_bytes: u64) -> io::Result<()> {
+    Ok(())
 }
 
 /// A path by which an open file can be opened again, with other flags. `/dev/fd` would only

@@ -11,6 +11,7 @@ use axum::{
     http::{HeaderValue, Request, StatusCode, header, request::Parts, uri::PathAndQuery},
     response::{IntoResponse, Response},
 };
+use dulse_image::Transform;
 use dulse_shared::{
     id::{Fid, VolumeId},
     net::{
@@ -30,9 +31,7 @@ use tokio::{
 
 use super::{
     error::require_current,
-    image::{self, Transform},
     needle_path::{self, NeedlePath},
-    query::Query,
     read_retry::await_failover,
     state::PublicPort,
 };
@@ -288,8 +287,8 @@ async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option
 /// The timeout for a forwarded read's response to begin. An image transformation gets longer,
 /// because it may have to wait for a worker.
 fn read_timeout(request: &Parts) -> Duration {
-    match Transform::parse(Query::new(request.uri.query())) {
-        Ok(Some(_)) => READ_TIMEOUT + image::WAIT_LIMIT,
+    match Transform::parse(request.uri.query().unwrap_or_default()) {
+        Ok(Some(_)) => READ_TIMEOUT + dulse_image::WAIT_LIMIT,
         _ => READ_TIMEOUT,
     }
 }

@@ -21,6 +21,7 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, VolumeId},
+    memory::FifoCache,
     net::token::TokenKey,
     wire::{Chunk, ChunkList, Code, Problem, ProblemBody},
 };
@@ -31,8 +32,8 @@ use crate::{
     config::ReadMode,
     format::{MAX_NAME_LEN, NeedleMeta},
     io::{
-        gunzip, large_needle::LargeNeedle, reader::Found, recent::FifoCache,
-        response_memory::ResponseMemory, stored_needle::VersionId,
+        gunzip, large_needle::LargeNeedle, reader::Found, response_memory::ResponseMemory,
+        stored_needle::VersionId,
     },
 };
 

@@ -20,7 +20,6 @@ mod forward;
 mod holders;
 mod holding;
 mod hung_disk;
-mod image;
 mod json_lines;
 mod link;
 mod listing;
@@ -50,6 +49,7 @@ mod status;
 mod stored_copy;
 #[cfg(test)]
 mod tests;
+mod thumbnail;
 mod tokens;
 mod trust;
 mod undelete;

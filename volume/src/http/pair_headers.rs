@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use bytes::Bytes;
 
 const PREFIX: &str = "seaweed-";
 /// The maximum number of pairs that are sent both with and without the prefix. Beyond it each is
@@ -73,6 +74,16 @@ pub(super) fn add_pairs(stored: &[u8], headers: &mut HeaderMap) {
             add(&name);
         }
     }
+}
+
+/// The stored pairs without all but `Cache-Control` and `Expires`.
+pub(super) fn pairs_for_caches(stored: &[u8]) -> Bytes {
+    if stored.is_empty() {
+        return Bytes::new();
+    }
+    let mut pairs: BTreeMap<String, String> = serde_json::from_slice(stored).unwrap_or_default();
+    pairs.retain(|name, _| matches!(&*name.to_ascii_lowercase(), "cache-control" | "expires"));
+    serde_json::to_vec(&pairs).unwrap_or_default().into()
 }
 
 fn is_reserved(name: &str) -> bool {

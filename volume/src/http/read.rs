@@ -4,18 +4,17 @@
 //! continues from another replica, or breaks off. HEAD always reports the uncompressed length.
 
 use axum::{http::request::Parts, response::Response};
+use dulse_image::Transform;
 use dulse_shared::{
     net::gateway::Caller,
     wire::{Code, Problem},
 };
-use futures_util::{StreamExt, stream};
 
 use super::{
     charset,
     content_headers::{self, etag},
     error::{read_problem, require_current, volume_not_here},
     forward::read_from_other_replica,
-    image::{self, Source, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
@@ -24,6 +23,7 @@ use super::{
     s3_guard::S3Guard,
     source::NeedleSource,
     state::PublicPort,
+    thumbnail,
 };
 use crate::io::{
     large_needle::LargeNeedle,
@@ -93,9 +93,9 @@ pub(super) async fn serve_found(
         Found::Whole(needle) => needle.checksum,
         Found::Large(needle) => needle.checksum(),
     };
-    if let Some(transform) = Transform::parse(Query::new(request.uri.query()))? {
+    if let Some(transform) = Transform::parse(request.uri.query().unwrap_or_default())? {
         let etag = etag(transform.checksum(checksum));
-        return Box::pin(read_image(source, request, path, found, &etag, transform)).await;
+        return Box::pin(thumbnail::serve(source, request, path, found, &etag, transform)).await;
     }
     let etag = etag(checksum);
     if found.meta().is_chunk_manifest && !wants_raw_manifest {
@@ -145,41 +145,4 @@ async fn serve_compressed(
         Found::Whole(needle) => plain.with_data(needle.data).await,
         Found::Large(needle) => Box::pin(plain.with_stream(source, needle)).await,
     }
-}
-
-/// Serves the needle's image, cropped, resized or converted.
-async fn read_image(
-    source: &impl NeedleSource,
-    request: &Parts,
-    path: NeedlePath<'_>,
-    found: Found,
-    etag: &str,
-    transform: Transform,
-) -> Result<Response, Problem> {
-    let is_chunked =
-        found.meta().is_chunk_manifest && !Query::new(request.uri.query()).wants_raw_manifest()?;
-    let manifest =
-        if is_chunked { Some(Manifest::of(path.fid.volume, &found).await?) } else { None };
-    let mut meta = manifest.as_ref().map_or(found.meta().clone(), |it| it.describe(found.meta()));
-    transform.describe(&mut meta);
-    let responder = Responder::new(request, path, &meta, etag);
-    if let Some(response) = responder.unmet_condition() {
-        return Ok(response);
-    }
-    let version = found.version(path.fid.volume);
-    let len = match (&manifest, &found) {
-        (Some(manifest), _) => manifest.len(),
-        (None, Found::Whole(needle)) => needle.data.len() as u64,
-        (None, Found::Large(needle)) => needle.data_len(),
-    };
-    let data = async {
-        match (manifest, found) {
-            (Some(manifest), _) => Ok(manifest.stream(source, 0..len).boxed()),
-            (None, Found::Whole(needle)) => Ok(stream::iter([Ok(needle.data)]).boxed()),
-            (None, Found::Large(needle)) => source.stream(path.fid, needle, None).await,
-        }
-    };
-    let stored = Source { version, len, is_gzipped: meta.is_gzipped };
-    let image = image::transformed(stored, data, transform).await?;
-    responder.content(responder.described.headers(), image)
 }

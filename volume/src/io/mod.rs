@@ -7,7 +7,6 @@
 //! - `decompression` hides dulse's own compression from all readers, and `gunzip` decompresses a client's.
 //!   `deflate` codes single blocks.
 //! - `archived`: the same reads from a backup's files.
-//! - `recent`: a small cache for what ranges of one needle have in common.
 //! - `blocking`: runs blocking calls off the runtime.
 
 pub(crate) mod archived;
@@ -23,7 +22,6 @@ pub mod large_needle;
 pub(crate) mod randomness;
 mod read_buffer;
 pub mod reader;
-pub(crate) mod recent;
 pub(crate) mod response_memory;
 pub(crate) mod spooler;
 pub(crate) mod stored_needle;

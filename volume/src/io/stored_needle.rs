@@ -12,13 +12,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_shared::id::{NeedleKey, Ts, VolumeId};
+use dulse_shared::{
+    id::{NeedleKey, Ts, VolumeId},
+    memory::FifoCache,
+};
 use tokio::task::JoinHandle;
 
 use super::{
     file_read::{Cached, FileRead},
     reader::{ReadContext, ReadError, ReadableVolume},
-    recent::FifoCache,
     response_memory::{self, ResponseMemory},
 };
 use crate::{

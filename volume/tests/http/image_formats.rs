@@ -1,6 +1,6 @@
 //! What a resized image keeps of its source's format, colours and metadata.
 
-use std::io::Cursor;
+use std::{io::Cursor, sync::LazyLock};
 
 use image::{
     DynamicImage, ImageDecoder, ImageEncoder, ImageFormat, ImageReader, Rgb, RgbImage, Rgba,
@@ -16,7 +16,10 @@ use crate::{
 const EXIF: &[u8] = b"MM\0*\0\0\0\x08\0\0\0\0\0\0GPS 52.5N 13.4E";
 
 fn profile() -> Vec<u8> {
-    [&[0; 16][..], b"RGB XYZ Display P3", &[0; 100]].concat()
+    // Each encoding would have another creation time.
+    static PROFILE: LazyLock<Vec<u8>> =
+        LazyLock::new(|| moxcms::ColorProfile::new_display_p3().encode().unwrap());
+    PROFILE.clone()
 }
 
 /// The sample with a position and a colour profile.

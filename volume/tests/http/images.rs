@@ -139,7 +139,7 @@ async fn what_cannot_be_done_is_refused() {
         (&png, "quality=0", 400, "1 to 100"),
         (&png, "crop_x1=5", 400, "crop_x2"),
         (&png, "crop_x2=81&crop_y2=1", 400, "80x40"),
-        (&png, "width=5&height=4000000000", 413, "16384"),
+        (&png, "width=5&height=4000000000", 413, "5x4000000000"),
         (&png[..60], "width=5", 400, "cannot resize"),
         (b"plain text", "width=5", 400, "not a JPEG"),
         (&huge, "width=5", 413, "70 megapixels"),
@@ -148,5 +148,28 @@ async fn what_cannot_be_done_is_refused() {
         let answer = server.get(&format!("{FID}?{query}")).await;
         assert_eq!(answer.status, status, "{query}");
         assert!(answer.text().contains(reason), "{query}: {}", answer.text());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thumbnail_has_its_own_type_and_only_the_metadata_for_caches() {
+    let server = Server::start().await;
+    let upload = server
+        .request(Method::PUT, FID)
+        .header("content-type", "image/jpeg")
+        .header("content-disposition", "inline; filename=\"Alice.jpg\"")
+        .header("seaweed-owner", "Alice")
+        .header("seaweed-content-disposition", "inline; filename=Alice.jpg")
+        .header("seaweed-cache-control", "max-age=60")
+        .header("seaweed-expires", "Thu, 01 Jan 2037 00:00:00 GMT")
+        .body(encode(&sample(), ImageFormat::Png));
+    assert_eq!(server.send(upload).await.status, 201);
+    assert!(format!("{:?}", server.get(FID).await.headers).contains("Alice"));
+    for query in ["width=8", "width=500", "width=8&dl=true"] {
+        let thumbnail = server.get(&format!("{FID}?{query}")).await;
+        assert!(!format!("{:?}", thumbnail.headers).contains("Alice"), "{:?}", thumbnail.headers);
+        assert_eq!(thumbnail.header("content-type"), "image/png");
+        assert_eq!(thumbnail.header("cache-control"), "max-age=60");
+        assert!(thumbnail.header("expires").contains("2037"));
     }
 }

@@ -1,8 +1,7 @@
 //! The image parameters of a request, and what they mean for an image of a given size. Pure.
 
-use std::{ffi::OsStr, os::unix::ffi::OsStrExt, path::Path};
+use std::{borrow::Cow, fmt, str::FromStr};
 
-use bytes::Bytes;
 use dulse_shared::wire::{Code, Problem};
 use image::{
     ImageFormat,
@@ -11,29 +10,29 @@ use image::{
         Rotate270FlipH,
     },
 };
+use serde::{Deserialize, Serialize};
 
-use crate::{format::NeedleMeta, http::query::Query};
+/// The quality of a JPEG or WebP result, unless the request names another.
+pub const DEFAULT_QUALITY: u8 = 75;
+const PARAMETERS: [&str; 9] =
+    ["width", "height", "mode", "format", "quality", "crop_x1", "crop_y1", "crop_x2", "crop_y2"];
 
-/// The maximum width or height of a source or a result, in pixels.
-pub(super) const MAX_SIDE: u32 = 16_384;
-const MAX_RESULT_MEGAPIXELS: u64 = 16;
-const DEFAULT_QUALITY: u8 = 75;
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Size {
-    pub(super) width: u32,
-    pub(super) height: u32,
+/// A width and a height, in pixels.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Size {
+    pub width: u32,
+    pub height: u32,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Region {
-    pub(super) x: u32,
-    pub(super) y: u32,
-    pub(super) size: Size,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct Region {
+    pub(crate) x: u32,
+    pub(crate) y: u32,
+    pub(crate) size: Size,
 }
 
 /// How to resize an image when the requested aspect ratio differs from its own.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 enum Mode {
     Stretch,
     /// Shrink to lie within the bounds.
@@ -43,7 +42,7 @@ enum Mode {
 }
 
 /// A format that a request can ask for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 enum Format {
     Jpeg,
     Png,
@@ -61,8 +60,8 @@ impl From<Format> for ImageFormat {
 }
 
 /// The crop, size and encoding that a request asks for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::http) struct Transform {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Transform {
     crop: Option<Region>,
     /// The requested width and height. A side of 0 is derived from the other, keeping the aspect
     /// ratio.
@@ -74,15 +73,17 @@ pub(in crate::http) struct Transform {
 
 /// A region of the source, and the size to scale it to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Plan {
-    pub(super) region: Region,
-    pub(super) result: Size,
+pub(crate) struct Plan {
+    pub(crate) region: Region,
+    pub(crate) result: Size,
 }
 
 impl Transform {
-    /// Parses the image parameters of a query. `None` if it has none.
-    pub(in crate::http) fn parse(query: Query<'_>) -> Result<Option<Self>, Problem> {
-        if query.is_empty() {
+    /// Parses the image parameters of a raw query string. `None` if it has none.
+    pub fn parse(query: &str) -> Result<Option<Self>, Problem> {
+        let pairs = form_urlencoded::parse(query.as_bytes());
+        let query = &Parameters(pairs.filter(|(name, _)| is_parameter(name)).collect());
+        if query.0.is_empty() {
             return Ok(None);
         }
         let width = pixels(query, "width")?;
@@ -93,7 +94,7 @@ impl Transform {
         if (width, height, crop, format, quality) == (0, 0, None, None, None) {
             return Ok(None);
         }
-        let mode = match query.value("mode").unwrap_or_default().to_ascii_lowercase().as_str() {
+        let mode = match query.value("mode").to_ascii_lowercase().as_str() {
             "fit" => Mode::Fit,
             "fill" => Mode::Fill,
             "" if width == height => Mode::Fill,
@@ -103,51 +104,45 @@ impl Transform {
         Ok(Some(Self { crop, bounds: Size { width, height }, mode, format, quality }))
     }
 
-    /// Changes the type and the extension in a file's metadata to those of the requested format.
-    pub(in crate::http) fn describe(self, meta: &mut NeedleMeta) {
-        let Some(format) = self.format.map(ImageFormat::from) else { return };
-        meta.mime = Some(Bytes::from_static(format.to_mime_type().as_bytes()));
-        if let Some(name) = &mut meta.name {
-            let path =
-                Path::new(OsStr::from_bytes(name)).with_extension(format.extensions_str()[0]);
-            *name = Bytes::copy_from_slice(path.as_os_str().as_bytes());
-        }
+    /// The requested width and height. A side of 0 is not limited.
+    pub fn bounds(self) -> Size {
+        self.bounds
+    }
+
+    pub fn has_crop(self) -> bool {
+        self.crop.is_some()
     }
 
     /// The checksum for the result's ETag, from that of the source. It covers the parameters, which a
     /// proxy may change under one URL, and the release, whose encoders may write other bytes.
-    pub(in crate::http) fn checksum(self, source: u32) -> u32 {
+    pub fn checksum(self, source: u32) -> u32 {
         crc32c::crc32c_append(source, format!("{self:?} {}", env!("CARGO_PKG_VERSION")).as_bytes())
     }
 
     /// The format of the result, for a source of this format.
-    pub(super) fn format(self, source: ImageFormat) -> ImageFormat {
+    pub(crate) fn format(self, source: ImageFormat) -> ImageFormat {
         self.format.map_or(source, ImageFormat::from)
     }
 
-    pub(super) fn quality(self) -> u8 {
+    pub fn quality(self) -> u8 {
         self.quality.unwrap_or(DEFAULT_QUALITY)
     }
 
     /// Whether a source of this format is encoded as requested. PNG and GIF have no quality.
-    pub(super) fn keeps_encoding(self, source: ImageFormat) -> bool {
+    pub(crate) fn keeps_encoding(self, source: ImageFormat) -> bool {
         let is_lossless = matches!(source, ImageFormat::Png | ImageFormat::Gif);
         self.format(source) == source && (self.quality.is_none() || is_lossless)
     }
 
     /// Computes the region and size of the result for a non-empty source of this size.
-    pub(super) fn plan(self, source: Size) -> Result<Plan, Problem> {
+    pub(crate) fn plan(self, source: Size) -> Result<Plan, Problem> {
         let whole = Region { x: 0, y: 0, size: source };
         let region = self.crop.unwrap_or(whole);
         let Size { width, height } = source;
         if region.x + region.size.width > width || region.y + region.size.height > height {
-            return Err(invalid(format!("the crop area lies outside the {width}x{height} image")));
+            return Err(invalid(format!("the crop area lies outside the {source} image")));
         }
-        let plan = self.scale(region);
-        if !plan.keeps(source) {
-            plan.result.check("the requested image", MAX_RESULT_MEGAPIXELS)?;
-        }
-        Ok(plan)
+        Ok(self.scale(region))
     }
 
     fn scale(self, region: Region) -> Plan {
@@ -172,12 +167,12 @@ impl Transform {
 
 impl Plan {
     /// Whether the result has exactly the pixels of a source of this size.
-    pub(super) fn keeps(self, source: Size) -> bool {
+    pub(crate) fn keeps(self, source: Size) -> bool {
         self.region.size == source && self.result == source
     }
 
     /// The larger of the factors by which the region's sides are scaled.
-    pub(super) fn factor(self) -> f64 {
+    pub(crate) fn factor(self) -> f64 {
         let Self { region, result } = self;
         let horizontal = f64::from(result.width) / f64::from(region.size.width);
         horizontal.max(f64::from(result.height) / f64::from(region.size.height))
@@ -185,7 +180,7 @@ impl Plan {
 
     /// Converts a plan for the `upright` image into one for its stored pixels, so that only the
     /// result has to be turned.
-    pub(super) fn as_stored(self, upright: Size, orientation: Orientation) -> Self {
+    pub(crate) fn as_stored(self, upright: Size, orientation: Orientation) -> Self {
         let Region { mut x, mut y, size } = self.region;
         if matches!(orientation, FlipHorizontal | Rotate180 | Rotate90 | Rotate270FlipH) {
             x = upright.width - x - size.width;
@@ -201,7 +196,7 @@ impl Plan {
 
 impl Size {
     /// Swaps the sides if `orientation` turns the image by a quarter.
-    pub(super) fn turned(self, orientation: Orientation) -> Self {
+    pub(crate) fn turned(self, orientation: Orientation) -> Self {
         match orientation {
             Rotate90 | Rotate270 | Rotate90FlipH | Rotate270FlipH => {
                 Self { width: self.height, height: self.width }
@@ -210,20 +205,8 @@ impl Size {
         }
     }
 
-    pub(super) fn pixels(self) -> u64 {
+    pub(crate) fn pixels(self) -> u64 {
         u64::from(self.width) * u64::from(self.height)
-    }
-
-    pub(super) fn check(self, what: &str, max_megapixels: u64) -> Result<(), Problem> {
-        let Self { width, height } = self;
-        if width.max(height) <= MAX_SIDE && self.pixels() <= max_megapixels * 1_000_000 {
-            return Ok(());
-        }
-        let text = format!(
-            "{what} is {width}x{height}: the limit for resizing and cropping is {max_megapixels} \
-             megapixels and {MAX_SIDE} pixels per side"
-        );
-        Err(Problem::new(Code::TooLarge, text))
     }
 
     /// The largest size of this aspect ratio within `bounds`.
@@ -236,8 +219,36 @@ impl Size {
     }
 }
 
-fn parse_format(query: Query<'_>) -> Result<Option<Format>, Problem> {
-    match query.value("format").unwrap_or_default().to_ascii_lowercase().as_str() {
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}x{}", self.width, self.height)
+    }
+}
+
+/// Whether a query parameter is one of those for images, in any letter case.
+pub fn is_parameter(name: &str) -> bool {
+    PARAMETERS.iter().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// The decoded names and values of a query's image parameters.
+struct Parameters<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
+
+impl Parameters<'_> {
+    /// The first value of a parameter. Empty if it is missing.
+    fn value(&self, name: &str) -> &str {
+        let found = self.0.iter().find(|(found, _)| found.eq_ignore_ascii_case(name));
+        found.map_or("", |(_, value)| value)
+    }
+
+    fn parsed<T: FromStr<Err: fmt::Display>>(&self, name: &str) -> Result<Option<T>, Problem> {
+        let value = self.value(name);
+        let parsed = (!value.is_empty()).then(|| value.parse()).transpose();
+        parsed.map_err(|error| invalid(format!("invalid parameter {name}={value}: {error}")))
+    }
+}
+
+fn parse_format(query: &Parameters<'_>) -> Result<Option<Format>, Problem> {
+    match query.value("format").to_ascii_lowercase().as_str() {
         "" => Ok(None),
         "jpeg" | "jpg" => Ok(Some(Format::Jpeg)),
         "png" => Ok(Some(Format::Png)),
@@ -246,14 +257,14 @@ fn parse_format(query: Query<'_>) -> Result<Option<Format>, Problem> {
     }
 }
 
-fn parse_quality(query: Query<'_>) -> Result<Option<u8>, Problem> {
+fn parse_quality(query: &Parameters<'_>) -> Result<Option<u8>, Problem> {
     match query.parsed("quality") {
         Ok(quality @ (None | Some(1..=100))) => Ok(quality),
         _ => Err(invalid("invalid quality: expected a number from 1 to 100")),
     }
 }
 
-fn parse_crop(query: Query<'_>) -> Result<Option<Region>, Problem> {
+fn parse_crop(query: &Parameters<'_>) -> Result<Option<Region>, Problem> {
     let x = pixels(query, "crop_x1")?;
     let y = pixels(query, "crop_y1")?;
     let right = pixels(query, "crop_x2")?;
@@ -267,11 +278,11 @@ fn parse_crop(query: Query<'_>) -> Result<Option<Region>, Problem> {
     Ok(Some(Region { x, y, size: Size { width: right - x, height: bottom - y } }))
 }
 
-fn pixels(query: Query<'_>, name: &str) -> Result<u32, Problem> {
+fn pixels(query: &Parameters<'_>, name: &str) -> Result<u32, Problem> {
     Ok(query.parsed(name)?.unwrap_or(0))
 }
 
-pub(super) fn invalid(text: impl Into<String>) -> Problem {
+pub(crate) fn invalid(text: impl Into<String>) -> Problem {
     Problem::new(Code::BadRequest, text)
 }
 
@@ -283,20 +294,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_image_plans_stay_within_source_bounds_and_limits(
+        fn fuzz_image_plans_stay_within_the_source_and_the_bounds(
             query in "(crop_x2=[0-9]{1,4}&crop_y2=[0-9]{1,4}&)?(mode=(fit|fill|x)&)?\
                       ((width|height|crop_[xy][12])=([0-9]{0,4}|429496729[56]|[0-9%+-]{2})&){0,4}",
-            width in prop_oneof![1..4_u32, 1..=MAX_SIDE],
-            height in prop_oneof![1..4_u32, 1..=MAX_SIDE],
+            width in prop_oneof![1..4_u32, 1..=16_384_u32, 1..=250_000_000_u32],
+            height in prop_oneof![1..4_u32, 1..=16_384_u32, 1..=250_000_000_u32],
         ) {
-            if let Ok(Some(asked)) = Transform::parse(Query::new(Some(&query)))
+            if let Ok(Some(asked)) = Transform::parse(&query)
                 && let Ok(plan @ Plan { region, result }) = asked.plan(Size { width, height })
                 && !plan.keeps(Size { width, height })
             {
                 prop_assert!(region.size.pixels() > 0);
                 prop_assert!(region.x.checked_add(region.size.width).unwrap() <= width);
                 prop_assert!(region.y.checked_add(region.size.height).unwrap() <= height);
-                prop_assert!((1..=16_000_000).contains(&result.pixels()));
+                prop_assert!(result.pixels() > 0);
                 prop_assert!(asked.bounds.width == 0 || result.width <= asked.bounds.width);
                 prop_assert!(asked.bounds.height == 0 || result.height <= asked.bounds.height);
             }

@@ -1,7 +1,7 @@
 //! Decodes, crops, scales and encodes one image. Blocking.
 //!
 //! Sizes are checked against the header before any pixel is decoded. The result keeps the source's
-//! colour profile and none of its other metadata, so the EXIF orientation is applied to the pixels.
+//! colours and none of its metadata, so the EXIF orientation is applied to the pixels.
 
 use std::error::Error;
 
@@ -10,54 +10,62 @@ use dulse_shared::wire::Problem;
 use fast_image_resize::{
     MulDiv, PixelTrait, ResizeAlg, ResizeOptions, Resizer,
     images::TypedImage,
-    pixels::{U8x3, U8x4},
+    pixels::{U8, U8x2, U8x3, U8x4},
 };
-use image::{DynamicImage, ImageFormat, RgbImage, RgbaImage, metadata::Orientation};
+use image::{ColorType, DynamicImage, ImageFormat, metadata::Orientation};
 
-use super::{
-    decode::{Decoded, Opened, undecodable},
+use crate::{
+    colours::Colours,
+    decode::{Decoded, Opened, from_bytes, undecodable},
     encode::encode,
-    limits::{MAX_SOURCE_MEGAPIXELS, max_decoded_megapixels},
+    limits::{check_result, check_source, max_decoded_megapixels},
     metadata,
     transform::{Plan, Size, Transform, invalid},
 };
 
-pub(super) fn render(source: Bytes, transform: Transform) -> Result<Bytes, Problem> {
+/// An image as a request has asked for it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rendered {
+    pub media_type: String,
+    pub data: Bytes,
+}
+
+pub(crate) fn render(source: Bytes, transform: Transform) -> Result<Rendered, Problem> {
     let format = image::guess_format(&source).ok().filter(ImageFormat::reading_enabled);
     let format = format.ok_or_else(|| {
         invalid("cannot resize or crop: the file is not a JPEG, PNG, GIF or WebP image")
     })?;
+    let result_format = transform.format(format);
+    let media_type = result_format.to_mime_type().to_owned();
     let mut opened = Opened::new(&source, format)?;
     let orientation = opened.orientation;
     if opened.size.pixels() == 0 {
         return Err(invalid("cannot resize or crop: the image is empty"));
     }
-    opened.size.check("the stored image", MAX_SOURCE_MEGAPIXELS)?;
+    check_source(opened.size)?;
     let upright = opened.size.turned(orientation);
     let plan = transform.plan(upright)?;
     if plan.keeps(upright)
         && transform.keeps_encoding(format)
         && orientation == Orientation::NoTransforms
-        && let Some(stripped) = metadata::strip(source.clone(), format)
+        && let Some(data) = metadata::strip(source.clone(), format)
     {
-        return Ok(stripped);
+        return Ok(Rendered { media_type, data });
     }
-    plan.result.check("the requested image", max_decoded_megapixels())?;
+    check_result(plan.result, result_format)?;
     let plan = plan.as_stored(upright, orientation);
-    let profile = opened.profile.take();
-    let mut image = scale(opened.decode(plan.factor())?, plan).map_err(undecodable)?;
+    let png_chunks = metadata::png_colour_chunks(source.clone());
+    let colours = Colours::new(&mut opened, png_chunks, result_format);
+    let decoded = opened.decode(colours.model, plan.factor())?;
+    drop(source);
+    let mut image = colours.convert(scale(decoded, plan)?)?;
     image.apply_orientation(orientation);
-    let result_format = transform.format(format);
-    let result = encode(image, result_format, transform.quality(), profile);
-    let result = Bytes::from(result.map_err(undecodable)?);
-    if (format, result_format) != (ImageFormat::Png, ImageFormat::Png) {
-        return Ok(result);
-    }
-    Ok(metadata::with_png_colours(result.clone(), source).unwrap_or(result))
+    let data = encode(image, result_format, transform.quality(), colours.tags)?.into();
+    Ok(Rendered { media_type, data })
 }
 
-fn scale(decoded: Decoded, Plan { region, result }: Plan) -> Result<DynamicImage, Box<dyn Error>> {
-    let Decoded { mut image, factor } = decoded;
+fn scale(decoded: Decoded, Plan { region, result }: Plan) -> Result<DynamicImage, Problem> {
+    let Decoded { mut image, has_alpha, factor } = decoded;
     let [left, top, width, height] = [region.x, region.y, region.size.width, region.size.height]
         .map(|it| f64::from(it) * factor);
     // Crop first, or the filter would mix in pixels from outside the region.
@@ -73,17 +81,15 @@ fn scale(decoded: Decoded, Plan { region, result }: Plan) -> Result<DynamicImage
     }
     let options = ResizeOptions::new().crop(left.fract(), top.fract(), width, height);
     let options = options.resize_alg(algorithm(covered, result)).use_alpha(false);
-    let has_alpha = image.has_alpha();
-    let pixels = image.into_bytes();
-    let Size { width, height } = result;
-    let scaled = if has_alpha {
-        let pixels = resize::<U8x4>(pixels, covered, result, &options)?;
-        RgbaImage::from_raw(width, height, pixels).map(DynamicImage::from)
-    } else {
-        let pixels = resize::<U8x3>(pixels, covered, result, &options)?;
-        RgbImage::from_raw(width, height, pixels).map(DynamicImage::from)
+    let colour = image.color();
+    let resize = match colour {
+        ColorType::L8 => resize::<U8>,
+        ColorType::La8 => resize::<U8x2>,
+        ColorType::Rgb8 => resize::<U8x3>,
+        _ => resize::<U8x4>,
     };
-    Ok(scaled.ok_or("the resized image has the wrong size")?)
+    let pixels = resize(image.into_bytes(), has_alpha, covered, result, &options);
+    from_bytes(colour, result, pixels.map_err(undecodable)?)
 }
 
 /// Lanczos, unless its buffer is too large. That has one side of each image, and so exceeds both
@@ -96,6 +102,7 @@ fn algorithm(source: Size, result: Size) -> ResizeAlg {
 
 fn resize<P: PixelTrait>(
     mut pixels: Vec<u8>,
+    has_alpha: bool,
     size: Size,
     result: Size,
     options: &ResizeOptions,
@@ -104,7 +111,6 @@ fn resize<P: PixelTrait>(
     let mut source = TypedImage::<P>::from_buffer(size.width, size.height, &mut pixels)?;
     let mut target = TypedImage::<P>::from_buffer(result.width, result.height, &mut output)?;
     let alpha = MulDiv::new();
-    let has_alpha = alpha.is_supported(P::pixel_type());
     // Premultiply by alpha, or the colour of transparent pixels would bleed into their neighbours.
     // The resizer would do so in a copy.
     if has_alpha {
@@ -116,3 +122,6 @@ fn resize<P: PixelTrait>(
     }
     Ok(output)
 }
+
+#[cfg(test)]
+mod tests;

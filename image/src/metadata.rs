@@ -6,21 +6,25 @@ use bytes::Bytes;
 use image::ImageFormat;
 use img_parts::{
     jpeg::{Jpeg, JpegSegment, markers},
-    png::Png,
+    png::{Png, PngChunk},
     webp::{CHUNK_VP8X, WebP},
 };
 
 /// The PNG chunks that describe colours without an ICC profile.
 const PNG_COLOUR_CHUNKS: [&[u8; 4]; 4] = [b"cHRM", b"cICP", b"gAMA", b"sRGB"];
+/// The length of `cHRM`, the longest of those chunks.
+const MAX_COLOUR_CHUNK_BYTES: usize = 32;
 const PNG_IMAGE_CHUNKS: [&[u8; 4]; 10] =
     [b"IHDR", b"PLTE", b"IDAT", b"IEND", b"tRNS", b"iCCP", b"sBIT", b"acTL", b"fcTL", b"fdAT"];
+/// The length of a JFIF header up to the size of its preview.
+const JFIF_BYTES: usize = 12;
 const WEBP_IMAGE_CHUNKS: [&[u8; 4]; 7] =
     [b"VP8 ", b"VP8L", b"VP8X", b"ALPH", b"ANIM", b"ANMF", b"ICCP"];
 /// The flags in a WebP's header that announce EXIF and XMP.
 const WEBP_METADATA_FLAGS: u8 = 0b1100;
 
-/// The image without EXIF, XMP and comments. `None` if it must be encoded again to remove them.
-pub(super) fn strip(source: Bytes, format: ImageFormat) -> Option<Bytes> {
+/// The image without EXIF, XMP, previews and comments. `None` if it must be encoded again to remove them.
+pub(crate) fn strip(source: Bytes, format: ImageFormat) -> Option<Bytes> {
     match format {
         ImageFormat::Jpeg => strip_jpeg(source),
         ImageFormat::Png => strip_png(source),
@@ -40,6 +44,11 @@ fn strip_jpeg(source: Bytes) -> Option<Bytes> {
     };
     let mut jpeg = Jpeg::from_bytes(source).ok()?;
     jpeg.segments_mut().retain(is_shown);
+    // An editor may have left the picture before its crop in the header's preview.
+    for header in jpeg.segments_mut().iter_mut().filter(|it| it.marker() == markers::APP0) {
+        let contents = [header.contents().get(..JFIF_BYTES)?, &[0, 0]].concat();
+        *header = JpegSegment::new_with_contents(markers::APP0, contents.into());
+    }
     // The parser takes all that follows the first scan for its data. More metadata may lie between
     // the scans, and phones append further images and videos, with their own positions.
     let scans = jpeg.segments().iter().find(|segment| segment.has_entropy())?;
@@ -87,12 +96,10 @@ fn strip_gif(source: &[u8]) -> Option<Bytes> {
     Some(encoder.into_inner().ok()?.into())
 }
 
-/// Gives the PNG `result` the gamma and primaries of the PNG `source`, which browsers apply.
-pub(super) fn with_png_colours(result: Bytes, source: Bytes) -> Option<Bytes> {
-    let source = Png::from_bytes(source).ok()?;
-    let colours = PNG_COLOUR_CHUNKS.iter().filter_map(|kind| source.chunk_by_type(**kind)).cloned();
-    let mut result = Png::from_bytes(result).ok()?;
-    // They follow the header.
-    result.chunks_mut().splice(1..1, colours);
-    Some(result.encoder().bytes())
+/// Copies the chunks in which a PNG gives its gamma and primaries. Another format has none.
+pub(crate) fn png_colour_chunks(source: Bytes) -> Vec<PngChunk> {
+    let Ok(png) = Png::from_bytes(source) else { return Vec::new() };
+    let chunks = PNG_COLOUR_CHUNKS.iter().filter_map(|kind| png.chunk_by_type(**kind));
+    let valid = chunks.filter(|chunk| chunk.contents().len() <= MAX_COLOUR_CHUNK_BYTES);
+    valid.map(|chunk| PngChunk::new(chunk.kind(), chunk.contents().to_vec().into())).collect()
 }

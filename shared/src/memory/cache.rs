@@ -5,13 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
+
+use super::Pool;
 
 /// The approximate size of a cache entry, excluding its value's heap memory.
 const ENTRY_BYTES: usize = 256;
 
-pub(crate) struct FifoCache<K, V> {
+pub struct FifoCache<K, V> {
     max_bytes: usize,
     entries: Mutex<Entries<K, V>>,
 }
@@ -25,22 +26,22 @@ struct Entries<K, V> {
 
 impl<K: Ord + Copy, V> FifoCache<K, V> {
     /// Creates a cache with half of [`Pool::ReadCaches`], because two caches share that pool.
-    pub(crate) fn in_half_of_pool() -> Self {
+    pub fn in_half_of_pool() -> Self {
         Self::new(Pool::ReadCaches.bytes() as usize / 2)
     }
 
-    pub(crate) fn new(max_bytes: usize) -> Self {
+    pub fn new(max_bytes: usize) -> Self {
         let entries = Entries { values: BTreeMap::new(), order: VecDeque::new(), bytes: 0 };
         Self { max_bytes, entries: Mutex::new(entries) }
     }
 
-    pub(crate) fn find(&self, key: &K) -> Option<Arc<V>> {
+    pub fn find(&self, key: &K) -> Option<Arc<V>> {
         self.entries.lock().values.get(key).cloned()
     }
 
     /// Caches `value`, unless it is larger than the cache. All values for the same key must have
     /// the same size.
-    pub(crate) fn insert(&self, key: K, value: Arc<V>, heap_bytes: usize) {
+    pub fn insert(&self, key: K, value: Arc<V>, heap_bytes: usize) {
         let mut entries = self.entries.lock();
         let bytes = heap_bytes + ENTRY_BYTES;
         if bytes > self.max_bytes || entries.values.insert(key, value).is_some() {
