@@ -1,12 +1,19 @@
 //! Compares a bucket with its declaration, and applies the differences.
 
 use dulse_catalog::Problem;
-use dulse_s3_gateway::api::check_bucket_name;
+use dulse_s3_gateway::api::{
+    bucket::{
+        setting_table::TAGGING,
+        thumbnail_tag::{self, AllowedThumbnails},
+    },
+    check_bucket_name,
+};
 use dulse_s3_store::{
     auth::{
         admission,
         identities::Identities,
         policy::{arn::split_principal, minio_bucket::ignored_statements},
+        registry::invalid,
     },
     error::{Error, Result},
     metadata::{
@@ -87,6 +94,12 @@ pub(super) async fn plan(
         } else if document.json.is_none() && document.stored_in(&stored).is_some() {
             undeclared.push(document.declared_as.label.to_owned());
         }
+    }
+    let thumbnails = thumbnail_tag::value_of(&stored)?;
+    if thumbnail_tag::value_of(&wanted)? != thumbnails {
+        changes.push("set thumbnails");
+    } else if declared.thumbnails.is_none() && thumbnails.is_some() {
+        undeclared.push("thumbnails".to_owned());
     }
     let has_other_owner =
         !stored.owner.is_empty() && identities.administrator(store).await? != stored.owner;
@@ -171,6 +184,13 @@ pub(crate) async fn adapt_to_start(
         tracing::error!("S3: bucket {name} keeps its versioning and object lock: {cause}");
         (declared.versioning, declared.object_lock) = (None, None);
     }
+    // A malformed value is the file's fault. A valid one fails if the bucket has too many tags.
+    if declared.thumbnails.as_ref().is_some_and(|it| it.parse::<AllowedThumbnails>().is_ok())
+        && let Err(cause) = set_thumbnails(store, &mut stored, declared)
+    {
+        tracing::error!("S3: bucket {name} keeps its tags: {cause}");
+        declared.thumbnails = None;
+    }
     Ok(())
 }
 
@@ -198,7 +218,23 @@ pub(super) fn wanted(store: &Store, stored: &Bucket, declared: &DeclaredBucket) 
 }
 
 fn set_documents(store: &Store, bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
-    documents::of(declared).try_for_each(|document| document.set(store, bucket))
+    documents::of(declared).try_for_each(|document| document.set(store, bucket))?;
+    set_thumbnails(store, bucket, declared)
+}
+
+fn set_thumbnails(store: &Store, bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
+    let Some(value) = declared.thumbnails.as_deref() else { return Ok(()) };
+    if thumbnail_tag::value_of(bucket)?.as_deref() == Some(value).filter(|it| !it.is_empty()) {
+        return Ok(());
+    }
+    let Some(tagging) = thumbnail_tag::tagging_with(bucket, value)? else {
+        bucket.settings.remove(TAGGING.root());
+        return Ok(());
+    };
+    let xml = TAGGING.admit(store, tagging);
+    let xml = xml.map_err(|cause| invalid(format!("cannot set thumbnails: {cause}")))?;
+    bucket.settings.insert(TAGGING.root().to_owned(), xml);
+    Ok(())
 }
 
 fn policy_of(declared: &DeclaredBucket) -> Option<&str> {

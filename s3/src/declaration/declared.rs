@@ -57,6 +57,8 @@ pub struct DeclaredBucket {
     pub lifecycle: Option<String>,
     /// The website configuration, in the AWS CLI's JSON. An empty string removes it.
     pub website: Option<String>,
+    /// The value of the tag that enables thumbnails. An empty string removes it. Other tags stay.
+    pub thumbnails: Option<String>,
 }
 
 /// A target for events or replication. The declaration replaces all settings of an existing target,

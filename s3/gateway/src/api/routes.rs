@@ -23,9 +23,9 @@ use super::{
         attributes::attributes,
         delete::delete_object,
         delete_objects::delete_objects,
-        multipart,
+        get, multipart,
         object_lock::{self, OBJECT_LOCK},
-        put, read,
+        put,
         tagging::{self, TAGGING},
     },
     request::{
@@ -425,11 +425,11 @@ pub const ON_OBJECT: &[Route] = &[
     operation("GetObject", "GET", "", Read)
         .parameters(READ_PARAMETERS)
         .headers(&[SSE, &["x-amz-checksum-mode"]])
-        .plain(|cx| read::respond(cx).boxed()),
+        .plain(|cx| get::respond(cx).boxed()),
     operation("HeadObject", "HEAD", "", Read)
         .parameters(READ_PARAMETERS)
         .headers(&[SSE, &["x-amz-checksum-mode"]])
-        .plain(|cx| read::respond(cx).boxed()),
+        .plain(|cx| get::respond(cx).boxed()),
     operation("CopyObject", "PUT", "", NewObject)
         .headers(&[
             NEW_OBJECT,

@@ -62,6 +62,7 @@ struct BucketEntry {
     cors: Option<Value>,
     lifecycle: Option<Value>,
     website: Option<Value>,
+    thumbnails: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -238,6 +239,7 @@ fn bucket(entry: BucketEntry) -> Result<DeclaredBucket, String> {
     bucket.cors = entry.cors.map(json_text);
     bucket.lifecycle = entry.lifecycle.map(json_text);
     bucket.website = entry.website.map(json_text);
+    bucket.thumbnails = entry.thumbnails;
     if let Some(limit) = entry.quota_versions {
         if !limit.is_u64() && limit != "" {
             return Err("quota-versions must be a whole number, or \"\" for no limit".to_owned());

@@ -11,3 +11,4 @@ pub(super) mod quota;
 pub(super) mod replication;
 pub mod setting_table;
 pub(super) mod settings;
+pub mod thumbnail_tag;

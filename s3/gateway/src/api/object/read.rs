@@ -1,4 +1,4 @@
-//! The operations GetObject and HeadObject.
+//! Builds the response that returns an object's own bytes, or their headers.
 
 use std::ops::Range;
 
@@ -19,11 +19,10 @@ use super::{
     encryption::{self, ResponseHeaders},
 };
 use crate::api::{
-    authorization::access::find_readable,
     bucket::{cors, lifecycle::expiration, replication},
     context::Context,
     errors::{S3Error, S3Result, s3_error},
-    fields::{invalid_part_number, part_number},
+    fields::part_number,
     request::{head::header_of, query::canonical},
     response::object_headers::{self, insert},
 };
@@ -35,17 +34,6 @@ struct Selection {
     /// The checksums of the selected part or range, which replace the object's. `None` for the
     /// whole object.
     checksums: Option<Checksums>,
-}
-
-pub(in crate::api) async fn respond(cx: &Context) -> S3Result<Response> {
-    let part = cx
-        .head
-        .query
-        .get("partNumber")
-        .map(|text| text.parse::<i32>().map_err(|_| invalid_part_number(text)));
-    let part = part.transpose()?;
-    let found = find_readable(cx, cx.path(), cx.version_id()).await?;
-    send(cx, found, part).await
 }
 
 /// Builds the GetObject or HeadObject response for a version that `find_readable` returned for the
@@ -144,7 +132,7 @@ async fn locked(cx: &Context, object: &Object, part: Option<i32>, error: S3Error
 
 /// Applies the `response-*` query parameters. Their values are opaque text, like the stored headers
 /// that they override.
-fn override_headers(cx: &Context, headers: &mut HeaderMap) -> S3Result<()> {
+pub(super) fn override_headers(cx: &Context, headers: &mut HeaderMap) -> S3Result<()> {
     for (parameter, value) in
         cx.head.query.pairs().filter(|(name, _)| cx.operation.takes_parameter(name))
     {

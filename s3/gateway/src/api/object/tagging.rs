@@ -9,7 +9,10 @@ use http::StatusCode;
 
 use crate::api::{
     authorization::access::edit_version,
-    bucket::settings::{OnImport, Setting},
+    bucket::{
+        settings::{OnImport, Setting},
+        thumbnail_tag::{self, AllowedThumbnails, TAGGING_ROOT},
+    },
     context::Context,
     documents::{
         schema::{Schema, parent, text},
@@ -29,7 +32,7 @@ const MAX_VALUE_CHARS: usize = 256;
 pub(in crate::api) const TAG: Schema = parent("Tag", &[text("Key"), text("Value")]);
 pub const TAGGING: Setting = Setting {
     subresource: "tagging",
-    schema: parent("Tagging", &[parent("TagSet", &[TAG.repeated()]).required()]),
+    schema: parent(TAGGING_ROOT, &[parent("TagSet", &[TAG.repeated()]).required()]),
     absent: ErrorCode::NoSuchTagSet,
     validate: |_, tagging| check_bucket_tags(tagging),
     on_import: OnImport::Overwrite,
@@ -81,7 +84,14 @@ pub(in crate::api) fn check_object_tags(tags: &Tags) -> S3Result<()> {
 }
 
 pub(in crate::api) fn check_bucket_tags(tagging: &Element) -> S3Result<()> {
-    tags_in(tagging, MAX_BUCKET_TAGS).map(drop)
+    let tags = tags_in(tagging, MAX_BUCKET_TAGS)?;
+    let key = thumbnail_tag::KEY;
+    match tags.get(key).map(|value| value.parse::<AllowedThumbnails>()) {
+        Some(Err(cause)) => {
+            Err(s3_error!(InvalidTag, "invalid tag {key}: {cause}").with_element("TagKey", key))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn tags_in(tagging: &Element, max_tags: usize) -> S3Result<Tags> {

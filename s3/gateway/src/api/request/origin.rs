@@ -29,6 +29,8 @@ pub struct Signing {
     /// or `POST`.
     pub place: &'static str,
     pub(crate) is_v4: bool,
+    /// Whether the signature is valid only for the request without its image parameters.
+    pub(crate) omits_image_parameters: bool,
 }
 
 impl RequestOrigin {

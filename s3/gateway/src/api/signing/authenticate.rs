@@ -9,6 +9,7 @@ use dulse_s3_store::auth::{
 };
 
 use super::{
+    mismatch::mismatch,
     sigv2,
     sigv4::{self, ChunkVerifier},
 };
@@ -89,6 +90,22 @@ impl<'a> Signature<'a> {
             }
         }
     }
+
+    /// Whether this is a valid presigned URL of an object, with image parameters appended, which
+    /// SDKs cannot sign. It must have none of its own, so that none can be added to signed ones.
+    fn has_appended_image_parameters(
+        &self,
+        head: &Head,
+        operation: Option<&Operation>,
+        secret_key: &str,
+    ) -> bool {
+        let Self::V4(signature) = self else { return false };
+        head.is_presigned()
+            && operation.is_some_and(|it| matches!(it.name, "GetObject" | "HeadObject"))
+            && head.query.pairs().any(|(name, _)| dulse_image::is_parameter(name))
+            && signature.verify_without(head, secret_key, dulse_image::is_parameter).is_some()
+            && signature.check_coverage(head).is_ok()
+    }
 }
 
 pub struct Authenticated {
@@ -121,9 +138,13 @@ pub async fn authenticate(
         head.header(TOKEN).or(in_query.map(|(_, token)| token))
     };
     let credential = credential_of(gateway, signature.access_key(), token).await?;
-    let chunks = signature.verify(head, operation, &credential.secret_key)?;
+    let verified = signature.verify(head, operation, &credential.secret_key);
+    let omits_image_parameters = verified.is_err()
+        && signature.has_appended_image_parameters(head, operation, &credential.secret_key);
+    let chunks = if omits_image_parameters { None } else { verified? };
     let place = if head.is_presigned() { PRESIGNED } else { "REST-HEADER" };
-    let signing = Some(Signing { place, is_v4: matches!(signature, Signature::V4(_)) });
+    let is_v4 = matches!(signature, Signature::V4(_));
+    let signing = Some(Signing { place, is_v4, omits_image_parameters });
     Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks })
 }
 
@@ -167,7 +188,8 @@ pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Resul
     let credential = credential_of(gateway, access_key, || form.field(TOKEN)).await?;
     let policy = form.required("policy")?;
     let secret_key = &credential.secret_key;
-    let signing = Some(Signing { place: "POST", is_v4: scope.is_some() });
+    let signing =
+        Some(Signing { place: "POST", is_v4: scope.is_some(), omits_image_parameters: false });
     let is_valid = match scope.map(|it| it.signing_key(secret_key)) {
         Some(key) => sigv4::is_signed(&key, policy, form.required("x-amz-signature")?),
         None => sigv2::is_signed(secret_key, policy, form.required("signature")?),
@@ -228,14 +250,4 @@ fn unexpired(gateway: &Gateway, credential: Arc<Credential>) -> S3Result<Princip
         }
         _ => Ok(Principal::Signed(credential)),
     }
-}
-
-fn mismatch(head: &Head) -> S3Error {
-    s3_error!(
-        SignatureDoesNotMatch,
-        "the signature does not match the request: check the secret key, and that no proxy changes \
-         the path or a signed header (SigV2 always signs Content-Type). The server received Host {:?} and path {:?}",
-        head.header("host").unwrap_or_default(),
-        head.uri.path()
-    )
 }

@@ -4,6 +4,7 @@
 //! accepts the regions, date formats and chunk sizes that real clients use.
 
 pub mod authenticate;
+pub(crate) mod mismatch;
 mod sigv2;
 pub mod sigv4;
 #[cfg(test)]

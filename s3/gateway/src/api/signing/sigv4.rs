@@ -146,9 +146,21 @@ impl<'a> Signature<'a> {
     /// Verifies the signature, and returns the verifier for the body's chunk signatures. `None` if
     /// the signature does not match.
     pub(super) fn verify(&self, head: &Head, secret_key: &str) -> Option<ChunkVerifier> {
+        self.verify_without(head, secret_key, |_| false)
+    }
+
+    /// Like [`Self::verify`], for the request without the query parameters whose names `is_omitted`
+    /// selects.
+    pub(super) fn verify_without(
+        &self,
+        head: &Head,
+        secret_key: &str,
+        is_omitted: fn(&str) -> bool,
+    ) -> Option<ChunkVerifier> {
         let key = self.credential.signing_key(secret_key);
         let context = [&self.timestamp, "\n", self.credential.scope].concat();
-        let pairs = || head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
+        let is_covered = |name: &str| name != "X-Amz-Signature" && !is_omitted(name);
+        let pairs = || head.query.pairs().filter(|(name, _)| is_covered(name));
         let query = canonical(pairs());
         let headers = self.canonical_headers(head, None);
         let names = self.signed_headers.join(";");
