@@ -120,7 +120,7 @@ def main() -> None:
         server = Dulse(scratch / "server", *flags, f"--public-url=127.0.0.1:{site_port}/files")
         ports = {9333: server.master_port, 8080: server.volume_port, 8000: site_port, 3000: reserve_port()}
         Path("app.py").write_text(file_of_guide("app.py", ports))
-        Path("site.conf").write_text(file_of_guide("dulse.conf", ports))
+        Path("site.conf").write_text(file_of_guide("dulse.conf", ports).replace("/var/cache/", ""))
         Path("nginx.conf").write_text(NGINX)
         site = f"http://127.0.0.1:{site_port}"
         with (

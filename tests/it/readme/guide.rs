@@ -23,6 +23,7 @@ const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_co
     site=http://127.0.0.1:8000
     test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
     test "$(status $site/files/$fid)" = 200
+    find /var/cache/nginx-thumbnails -type f | grep .
     link=http:$(curl -fsS -X POST $site/link | sed 's/.*"uploadUrl":"\([^"]*\)".*/\1/')
     fid=$(basename "${link%\?*}")
     test "$(status -T README.md $site/files/$fid)" = 401
