@@ -57,6 +57,7 @@ mod health;
 mod help;
 mod hostile_names;
 mod http;
+mod images;
 #[cfg(target_os = "linux")]
 mod joining;
 mod large;
