@@ -80,6 +80,7 @@ SOAK_ONCE = (
     "s3-replace-masters",
     "s3-slow-network",
     "sso",
+    "thumbnails",
     "two-sites",
     "upload-link",
 )

@@ -157,6 +157,11 @@ GROUPS = {
         ),
         "browser-trust": Check("checks/browser_trust.py", Small(), "chromedriver nginx"),
         "upload-link": Check("checks/upload_link.py", Small(), "chromedriver nginx"),
+        "thumbnails": Check(
+            "checks/thumbnails/show_thumbnails.py",
+            DOWNLOAD,
+            "chromedriver /usr/share/color/icc/ghostscript /usr/share/backgrounds/mate",
+        ),
         "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm openssl"),
         "page-tour": Check("checks/page_tour/page_tour.py", Small("--minutes 1 --look phone"), "chromedriver"),
         "sso": Check(

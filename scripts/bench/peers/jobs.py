@@ -3,8 +3,9 @@
     scripts/check jobs [--only JOB]...
 
 browser     a browser fetches 2.7 MB of source text 100 times, against SeaweedFS
-thumbnails  photos of 20 and 2 megapixels are resized ten times each, against vipsthumbnail on one thread, less its
-            start; then the same thumbnails are fetched again
+thumbnails  photos of 20, 12 and 2 megapixels are resized twenty times each, against vipsthumbnail on one thread, less
+            its start, and against the binary that RELEASED_DULSE names, if any; then the same thumbnails are fetched
+            again; and the bytes of the manual's screenshots at half their width are compared with vipsthumbnail's
 program     aws uploads, downloads and renames the first 64 MiB of MinIO's program, against MinIO
 commands    dulse get of 3,000 source files against weed download; dulse get of 45 MB of photos, and dulse delete of
             3,000 files, against mc on MinIO
@@ -25,9 +26,10 @@ import secrets
 import shutil
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager, ExitStack, closing
 from dataclasses import replace
 from functools import cache, partial
+from itertools import product
 from pathlib import Path
 
 from encrypted_stores import ENCRYPTED_STORES
@@ -50,7 +52,8 @@ SCRATCH = Path(os.environ["SCRATCH"])
 PHOTOS = Path("/usr/share/backgrounds/mate")
 LARGEST_PHOTO = PHOTOS / "abstract/Elephants_5640x3172.jpg"
 BROWSER = {"Accept-Encoding": "gzip, deflate, br, zstd", "User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}
-THUMBNAILS = 10
+THUMBNAILS = 20
+SCREENSHOTS = Path(__file__).resolve().parents[3] / "docs/pictures"
 
 
 def deployed(name: str, s3: bool = False, kinds: Mapping[str, type[Store]] = STORES) -> AbstractContextManager[Store]:
@@ -109,16 +112,29 @@ def browser() -> None:
 
 
 def thumbnails() -> None:
-    with deployed("dulse") as store:
-        for width, sizes in ((5472, (1600, 320)), (1728, (1600, 320))):
+    with deployed("dulse") as store, ExitStack() as stack:
+        binary = os.environ.get("RELEASED_DULSE")
+        released = stack.enter_context(running(STORES["before"]("before", binary, 1, False))) if binary else None
+        for width, size in product((5472, 4244, 1728), (1600, 320)):
             photo, height = SCRATCH / "photo.jpg", width * 2 // 3
             run("vips", "thumbnail", LARGEST_PHOTO, f"{photo}[Q=90]", str(width), f"--height={height}", "--crop=centre")
-            for size in sizes:
-                name = f"Ten JPEGs of {width * height / 1e6:.0f} megapixels to {size:,} pixels"
-                uncached = partial(resize, store, photo, size, is_cached=False)
-                compare(name, uncached, "libvips", partial(resize_with_vips, photo, size), "CPU, ms")
+            name = f"Twenty JPEGs of {width * height / 1e6:.0f} megapixels to {size:,} pixels"
+            uncached = partial(resize, store, photo, size, is_cached=False)
+            compare(name, uncached, "libvips", partial(resize_with_vips, photo, size), "CPU, ms")
+            if released:
+                compare(name, uncached, "Released", partial(resize, released, photo, size, is_cached=False), "CPU, ms")
         cached = partial(resize, store, photo, size, is_cached=True)
         compare("The last thumbnails again", cached, "Uncached", uncached, "CPU, ms")
+        for screenshot in sorted(SCREENSHOTS.glob("*.png")):
+            compare_png_bytes(store, screenshot)
+
+
+def compare_png_bytes(store: Store, screenshot: Path) -> None:
+    width, output = int(run("vipsheader", "-f", "width", screenshot)) // 2, SCRATCH / "half.png"
+    [fid] = upload(store, [(screenshot.name, screenshot.read_bytes())])
+    run("vipsthumbnail", f"--size={width}x", "-o", f"{output}[strip]", screenshot)
+    ours, theirs = len(request(store.volume, "GET", f"/{fid}?width={width}")[2]), output.stat().st_size
+    print(f"| {screenshot.name} at half its width | Bytes | {ours:,} | libvips | {theirs:,} | {theirs / ours:.2f} |")
 
 
 def resize(store: Store, photo: Path, size: int, is_cached: bool) -> Cost:

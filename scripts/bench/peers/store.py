@@ -26,7 +26,10 @@ READY_LIMIT_S = 60
 def process_cpu_seconds(pid: int) -> float:
     """A process's user and system time. /proc/PID/stat has it only in ticks of 10 ms."""
     # The clock id is that of clock_getcpuclockid(3), which Python lacks.
-    return time.clock_gettime(~pid << 3 | 2)
+    own = time.clock_gettime(~pid << 3 | 2)
+    # Its children that have ended, such as image workers.
+    ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()[13:15]
+    return own + sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
 class Store(ABC):

@@ -132,7 +132,7 @@ def use_smart_open(endpoint: str, bucket: str, query: Query) -> Iterator[Entry]:
 
 def use_django(endpoint: str, bucket: str, query: Query) -> Iterator[Entry]:
     from django.conf import settings
-    from storages.backends.s3 import S3Storage  # type: ignore[import-not-found]
+    from storages.backends.s3 import S3Storage
 
     if not settings.configured:
         settings.configure()

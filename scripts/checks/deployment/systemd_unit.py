@@ -1,11 +1,12 @@
 """Runs the tarball's unit under this machine's systemd, in a container, and reloads it."""
 
+import json
 import os
 import ssl
 from pathlib import Path
 
 import images
-from commands import SCRATCH, curl, expect, passed, run, wait_until
+from commands import ROOT, SCRATCH, curl, expect, passed, run, wait_until
 
 SETTINGS = SCRATCH / "etc-dulse"
 USER_ID = 999
@@ -36,6 +37,11 @@ def check(prefix: Path) -> None:
     wait_until("the server is ready", lambda: curl("http://127.0.0.1:8333/readyz"))
     expect("the process after a reload without TLS", _main_process(), process)
     passed("systemd starts the unit, and a server without TLS survives `systemctl reload`")
+
+    upload = json.loads(curl("-F", f"file=@{ROOT}/docs/pictures/cluster.png", "http://127.0.0.1:9333/submit"))
+    curl("--output", SCRATCH / "thumbnail", f"http://{upload['fileUrl']}?width=100&format=webp")
+    expect("the thumbnail's format", (SCRATCH / "thumbnail").read_bytes()[8:12], b"WEBP")
+    passed("an image worker runs in the unit's sandbox")
 
     run(*NEW_CERTIFICATE, "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem", cwd=SETTINGS)
     _issue_certificate()
