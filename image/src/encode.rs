@@ -23,8 +23,8 @@ use crate::{
 
 /// The GIF encoder's speed, from 1 to 30. Its default of 1 would train the palette on every pixel.
 const GIF_SPEED: i32 = 20;
-/// The zlib level of a PNG, from 1 to 9.
-const PNG_LEVEL: u8 = 7;
+/// The pixels up to which a flat PNG gets the slowest compression.
+const MAX_BEST_PNG_PIXELS: u64 = 4_000_000;
 
 type Encoded = Result<Vec<u8>, Problem>;
 
@@ -122,9 +122,14 @@ fn gif(mut image: DynamicImage) -> Encoded {
 
 fn png(image: &DynamicImage, tags: ColourTags) -> Encoded {
     let mut output = Vec::new();
-    let filter = if is_flat(image) { FilterType::NoFilter } else { FilterType::Adaptive };
-    let mut encoder =
-        PngEncoder::new_with_quality(&mut output, CompressionType::Level(PNG_LEVEL), filter);
+    let pixels = u64::from(image.width()) * u64::from(image.height());
+    let (compression, filter) = match (is_flat(image), pixels) {
+        // Only this level of zlib-rs finds repeats of a single pixel, which saves an eighth.
+        (true, ..=MAX_BEST_PNG_PIXELS) => (CompressionType::Level(9), FilterType::NoFilter),
+        (true, _) => (CompressionType::Level(6), FilterType::NoFilter),
+        (false, _) => (CompressionType::Level(6), FilterType::Adaptive),
+    };
+    let mut encoder = PngEncoder::new_with_quality(&mut output, compression, filter);
     if let Some(profile) = tags.profile {
         encoder.set_icc_profile(profile).map_err(undecodable)?;
     }
