@@ -66,7 +66,9 @@ def parse():
 
 def answers_of(kind, directory):
     """Everything that one server answers: case -> list of answers."""
-    server = Server(kind, os.environ[kind.upper()], os.path.join(directory, kind))
+    # SeaweedFS lets every client delete a collection.
+    flags = ["--trusted-clients=127.0.0.1"] if kind == "dulse" else []
+    server = Server(kind, os.environ[kind.upper()], os.path.join(directory, kind), flags)
     try:
         server.start()
         started = time.monotonic()
