@@ -8,8 +8,8 @@ use image::{ColorType, DynamicImage, ImageFormat};
 use img_parts::png::PngChunk;
 use moxcms::{
     Chromaticity, CicpProfile, ColorPrimaries, ColorProfile, DataColorSpace, Layout,
-    MatrixCoefficients, TransferCharacteristics, Transform8BitExecutor, TransformOptions,
-    curve_from_gamma,
+    MatrixCoefficients, ParametricCurve, ToneReprCurve, TransferCharacteristics,
+    Transform8BitExecutor, TransformOptions, curve_from_gamma,
 };
 
 use crate::{
@@ -20,6 +20,8 @@ use crate::{
 
 /// The size above which a profile would outweigh most thumbnails.
 const MAX_COPIED_PROFILE_BYTES: usize = 64 << 10;
+/// The most light that black point compensation takes for black: that of a middle grey.
+const MAX_BLACK_POINT: f32 = 0.18;
 /// The gamma of a usual display.
 const DISPLAY_GAMMA: f32 = 2.2;
 /// How far a PNG's gamma may differ from that, relatively, for browsers to ignore it.
@@ -82,6 +84,11 @@ impl Colours {
             srgb.color_space = DataColorSpace::Gray;
             srgb.gray_trc = srgb.red_trc.take();
         }
+        if model == ColourModel::Cmyk {
+            // Paper is never quite black. Without compensation, a photo would look faded.
+            let black = darkest_light(profile, &srgb)?;
+            set_curves(&mut srgb, &ToneReprCurve::Parametric(srgb_curve_from(black).into()));
+        }
         let options = TransformOptions::default();
         let conversion = profile.create_transform_8bit(input, &srgb, output, options).ok()?;
         Some(Self { model, conversion: Some(conversion), tags: ColourTags::default() })
@@ -115,6 +122,32 @@ fn model_of(profile: &ColorProfile, stored: ColourModel) -> Option<ColourModel> 
     }
 }
 
+/// The light that all four inks together reflect, as a share of white.
+fn darkest_light(cmyk: &ColorProfile, srgb: &ColorProfile) -> Option<f32> {
+    let options = TransformOptions::default();
+    let conversion = cmyk.create_transform_8bit(Layout::Rgba, srgb, Layout::Rgb, options).ok()?;
+    let mut black = [0; 3];
+    conversion.transform(&[u8::MAX; 4], &mut black).ok()?;
+    let green = f32::from(black[1]) / f32::from(u8::MAX);
+    Some(ParametricCurve::new(&srgb_curve_from(0.0))?.eval(green).min(MAX_BLACK_POINT))
+}
+
+/// The ICC parameters of sRGB's curve, scaled so that it starts at the light `black`.
+fn srgb_curve_from(black: f32) -> [f32; 7] {
+    const GAMMA: f32 = 2.4;
+    let range = 1.0 - black;
+    let scale = range.powf(GAMMA.recip()) / 1.055;
+    [GAMMA, scale, 0.055 * scale, range / 12.92, 0.04045, black, black]
+}
+
+fn set_curves(profile: &mut ColorProfile, curve: &ToneReprCurve) {
+    // Code points would take precedence over the curves.
+    profile.cicp = None;
+    for channel in [&mut profile.red_trc, &mut profile.green_trc, &mut profile.blue_trc] {
+        *channel = Some(curve.clone());
+    }
+}
+
 /// The RGB profile that a PNG's colour chunks amount to. `None` if a browser takes it for sRGB.
 fn profile_of_png(chunks: &[PngChunk]) -> Option<ColorProfile> {
     let find = |kind: &[u8; 4]| Some(&chunks.iter().find(|it| it.kind() == *kind)?.contents()[..]);
@@ -130,7 +163,6 @@ fn profile_of_png(chunks: &[PngChunk]) -> Option<ColorProfile> {
         return None;
     }
     let mut profile = ColorProfile::new_srgb();
-    profile.cicp = None;
     let points = numbers(b"cHRM");
     let points = points.as_chunks().0.iter().map(|[x, y]| Chromaticity::new(*x, *y));
     if let [white, red, green, blue] = points.collect::<Vec<_>>()[..]
@@ -140,9 +172,7 @@ fn profile_of_png(chunks: &[PngChunk]) -> Option<ColorProfile> {
     } else if (DISPLAY_GAMMA / gamma - 1.0).abs() < GAMMA_TOLERANCE {
         return None;
     }
-    for curve in [&mut profile.red_trc, &mut profile.green_trc, &mut profile.blue_trc] {
-        *curve = Some(curve_from_gamma(gamma));
-    }
+    set_curves(&mut profile, &curve_from_gamma(gamma));
     Some(profile)
 }
 

@@ -154,13 +154,13 @@ fn the_colour_chunks_of_a_png_are_kept_or_applied() {
     }
 }
 
-/// A profile by which only the inks cyan and black show: as a neutral grey, and as black.
+/// A profile by which only the inks cyan and black show: as a middle grey, and as a dark one.
 fn cmyk_profile() -> Vec<u8> {
     let lab = |corner: u16| {
         let lightness = match (corner & 0b1000, corner & 1) {
             (0, 0) => 0xff00,
             (_, 0) => 0x7f80,
-            _ => 0,
+            _ => 0x2000,
         };
         [lightness, 0x8000, 0x8000]
     };
@@ -186,8 +186,6 @@ fn cmyk_profile() -> Vec<u8> {
 #[test]
 fn a_cmyk_profile_is_applied_to_all_four_inks() {
     use jpeg_encoder::ColorType::{Cmyk, CmykAsYcck};
-    /// The sRGB value of a lightness of 50 %.
-    const MIDDLE_GREY: u8 = 119;
     for encoding in [Cmyk, CmykAsYcck] {
         let jpeg = |inks: [u8; 4]| {
             let mut output = Vec::new();
@@ -196,12 +194,10 @@ fn a_cmyk_profile_is_applied_to_all_four_inks() {
             Bytes::from(output)
         };
         assert_srgb(&jpeg([255, 0, 0, 0]), "width=10", [0, 255, 255]);
-        for (inks, grey) in [
-            ([0, 0, 0, 0], 255),
-            ([255, 0, 0, 0], MIDDLE_GREY),
-            ([0, 0, 0, 128], MIDDLE_GREY),
-            ([0, 0, 0, 255], 0),
-        ] {
+        // The lightness of the darkest colour, 12.5 %, becomes black. The others are 50 % and 56 %.
+        for (inks, grey) in
+            [([0, 0, 0, 0], 255), ([255, 0, 0, 0], 115), ([0, 0, 0, 128], 132), ([0, 0, 0, 255], 0)]
+        {
             assert_srgb(&with_profile(jpeg(inks), &cmyk_profile()), "width=10", [grey; 3]);
         }
     }

@@ -40,6 +40,7 @@ SCRATCH = Path(os.environ["SCRATCH"])
 PHOTO = Path("/usr/share/backgrounds/mate/nature/FreshFlower.jpg")
 PROFILES = Path("/usr/share/color/icc/ghostscript")
 FORMATS = ("jpeg", "png", "webp")
+AS_FILE = {"Content-Type": "application/octet-stream"}
 BOX = "width=400&height=400&mode=fit"
 # The size of a JPEG, a query, and the size of its result.
 LARGE_PICTURES = (
@@ -74,7 +75,7 @@ def encoded(picture: Image.Image, kind: str, **options: Any) -> bytes:
 
 
 def store(server: Dulse, picture: bytes) -> str:
-    return str(json.loads(request(server.master, "POST", "/submit", picture)[2])["fid"])
+    return str(json.loads(request(server.master, "POST", "/submit", picture, AS_FILE)[2])["fid"])
 
 
 def resize_large_pictures(server: Dulse) -> None:
@@ -88,7 +89,7 @@ def resize_large_pictures(server: Dulse) -> None:
 
 def tagged_pictures(photo: Image.Image) -> Iterator[tuple[str, bytes, bytes | None]]:
     """Yields each picture's name, its file, and a reference if Chromium does not apply its profile."""
-    grey, wide, cmyk = (PROFILES / f"{name}.icc" for name in ("sgray", "rommrgb", "default_cmyk"))
+    grey, wide, cmyk = (PROFILES / f"{name}.icc" for name in ("sgray", "a98", "default_cmyk"))
     yield "grey profile", encoded(photo.convert("L"), "JPEG", icc_profile=grey.read_bytes()), None
     yield "RGB profile", encoded(photo, "JPEG", icc_profile=wide.read_bytes()), None
     yield "large RGB profile", encoded(photo, "JPEG", icc_profile=padded(wide.read_bytes(), 100_000)), None
@@ -114,7 +115,7 @@ def compare_colours(browser: Browser, server: Dulse) -> list[str]:
     for name, picture, reference in tagged_pictures(Image.open(PHOTO).resize((640, 400))):
         original = f"http://{server.volume}/{store(server, picture)}"
         expected = f"http://{server.volume}/{store(server, reference)}" if reference else original
-        thumbnails = [f"{original}?width=160&format={kind}" for kind in FORMATS]
+        thumbnails = [f"{original}?width=160&quality=95&format={kind}" for kind in FORMATS]
         wanted, *found = (browser.run(MEAN_COLOURS, url) for url in (expected, *thumbnails))
         worst = max(abs(one - other) for means in found for one, other in zip(wanted, means, strict=True))
         if worst > TOLERANCE:
