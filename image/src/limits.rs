@@ -62,7 +62,11 @@ pub(crate) fn check_source(size: Size) -> Result<(), Problem> {
 }
 
 pub(crate) fn check_decoded(size: Size) -> Result<(), Problem> {
-    check_pixels("the decoded image", size, max_decoded_megapixels())
+    check_pixels("the decoded image", size, max_decoded_megapixels()).map_err(|problem| {
+        too_large(format!(
+            "{problem} under this memory limit, and only a baseline JPEG is decoded at a smaller size"
+        ))
+    })
 }
 
 pub(crate) fn check_result(size: Size, format: ImageFormat) -> Result<(), Problem> {

@@ -56,6 +56,7 @@ fn the_tag_decides_which_thumbnails_exist() {
     for value in ["", "q60", "400", "400x0,200x200", "400x0 q0", "400x0 q101", "-1x5"] {
         assert!(refused(tag(&store, &[(KEY, value)]), 400, "InvalidTag").contains("400x0 200x200"));
     }
+    refused(tag(&store, &[("Dulse:Thumbnail", "40x0")]), 400, "InvalidTag");
     let store = enable(store);
     for (query, size) in [
         ("width=40", (40, 20)),
@@ -151,7 +152,7 @@ fn parameters_can_be_appended_to_a_presigned_url_that_has_none() {
     };
     let mismatch = |answer| refused(answer, 403, "SignatureDoesNotMatch");
     for request in [OBJECT, "GET /bucket/missing", "GET /missing/missing"] {
-        mismatch(append(request, &[], "width=40"));
+        assert!(mismatch(append(request, &[], "width=40")).contains(KEY));
     }
     assert_eq!(tag(&store, &[(KEY, "40x0 40x40")]).status, 200);
     assert_eq!(size_of(&append(OBJECT, &[], "width=40&format=jpeg")), (40, 20));

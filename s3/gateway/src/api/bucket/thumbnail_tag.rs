@@ -26,7 +26,7 @@ impl FromStr for AllowedThumbnails {
     fn from_str(value: &str) -> Result<Self, String> {
         let refusal = |cause: String| {
             format!(
-                "{cause}: list sizes and any qualities from 1 to 100, separated by spaces, \
+                "{cause}: list sizes as WIDTHxHEIGHT and qualities from q1 to q100, separated by spaces, \
                  as in \"400x0 200x200 q60\""
             )
         };

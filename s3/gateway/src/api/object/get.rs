@@ -9,8 +9,11 @@ use dulse_s3_store::{
 
 use super::{read, thumbnail};
 use crate::api::{
-    authorization::access::find_readable, bucket::thumbnail_tag, context::Context,
-    errors::S3Result, fields::invalid_part_number, signing::mismatch::mismatch,
+    authorization::access::find_readable,
+    bucket::thumbnail_tag,
+    context::Context,
+    errors::{S3Error, S3Result, s3_error},
+    fields::invalid_part_number,
 };
 
 pub(in crate::api) async fn respond(cx: &Context) -> S3Result<Response> {
@@ -32,7 +35,7 @@ async fn respond_to_image_parameters(
     // Only a bucket with thumbnails lets an application append the parameters to a presigned URL.
     let are_appended = cx.origin.signing.is_some_and(|signing| signing.omits_image_parameters);
     if are_appended && found.is_err() && !has_thumbnails(cx).await? {
-        return Err(mismatch(&cx.head));
+        return Err(unsigned_parameters());
     }
     let found = found?;
     match thumbnail_tag::value_of(&found.bucket)? {
@@ -40,7 +43,7 @@ async fn respond_to_image_parameters(
             Some(transform) => thumbnail::send(cx, found, transform).await,
             None => read::send(cx, found, part).await,
         },
-        None if are_appended => Err(mismatch(&cx.head)),
+        None if are_appended => Err(unsigned_parameters()),
         None => read::send(cx, found, part).await,
     }
 }
@@ -50,4 +53,12 @@ async fn has_thumbnails(cx: &Context) -> S3Result<bool> {
         Err(Error::NoSuchBucket) => Ok(false),
         bucket => Ok(thumbnail_tag::value_of(&bucket?)?.is_some()),
     }
+}
+
+fn unsigned_parameters() -> S3Error {
+    s3_error!(
+        SignatureDoesNotMatch,
+        "the signature does not cover the image parameters, and the bucket has no tag {}",
+        thumbnail_tag::KEY
+    )
 }

@@ -86,6 +86,11 @@ pub(in crate::api) fn check_object_tags(tags: &Tags) -> S3Result<()> {
 pub(in crate::api) fn check_bucket_tags(tagging: &Element) -> S3Result<()> {
     let tags = tags_in(tagging, MAX_BUCKET_TAGS)?;
     let key = thumbnail_tag::KEY;
+    let is_misspelt = |it: &&String| *it != key && it.to_lowercase().starts_with("dulse:thumb");
+    if let Some(other) = tags.keys().find(is_misspelt) {
+        return Err(s3_error!(InvalidTag, "the tag that enables thumbnails is named {key}")
+            .with_element("TagKey", other));
+    }
     match tags.get(key).map(|value| value.parse::<AllowedThumbnails>()) {
         Some(Err(cause)) => {
             Err(s3_error!(InvalidTag, "invalid tag {key}: {cause}").with_element("TagKey", key))

@@ -117,8 +117,8 @@ fn headers(cx: &Context, bucket: &Bucket, thumbnail: &Object) -> S3Result<Header
 
 fn s3_error_of(problem: Problem) -> S3Error {
     match problem.code {
-        Code::BadRequest => s3_error!(InvalidRequest, "{problem}"),
-        Code::TooLarge => s3_error!(EntityTooLarge, "{problem}"),
+        // S3's EntityTooLarge is about uploads.
+        Code::BadRequest | Code::TooLarge => s3_error!(InvalidRequest, "{problem}"),
         Code::Overloaded => s3_error!(SlowDown, "{problem}"),
         _ => Error::Cluster(problem).into(),
     }

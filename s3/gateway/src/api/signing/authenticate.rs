@@ -9,7 +9,6 @@ use dulse_s3_store::auth::{
 };
 
 use super::{
-    mismatch::mismatch,
     sigv2,
     sigv4::{self, ChunkVerifier},
 };
@@ -250,4 +249,14 @@ fn unexpired(gateway: &Gateway, credential: Arc<Credential>) -> S3Result<Princip
         }
         _ => Ok(Principal::Signed(credential)),
     }
+}
+
+fn mismatch(head: &Head) -> S3Error {
+    s3_error!(
+        SignatureDoesNotMatch,
+        "the signature does not match the request: check the secret key, and that no proxy changes \
+         the path or a signed header (SigV2 always signs Content-Type). The server received Host {:?} and path {:?}",
+        head.header("host").unwrap_or_default(),
+        head.uri.path()
+    )
 }

@@ -4,7 +4,6 @@
 //! accepts the regions, date formats and chunk sizes that real clients use.
 
 pub mod authenticate;
-pub(crate) mod mismatch;
 mod sigv2;
 pub mod sigv4;
 #[cfg(test)]
