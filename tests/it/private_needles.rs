@@ -74,8 +74,11 @@ fn scenario_no_public_route_reads_replaces_or_deletes_an_s3_needle() {
         put(&format!("{}?cm=true", list.url), &manifest(&fid, data.len())).error(403, "forbidden");
         // As an earlier release would have stored it.
         let unchecked = gateway_url(&server, &format!("{}?cm=true", list.fid));
-        assert_eq!(send(Method::PUT, &unchecked, &[PEER], manifest(&fid, data.len())).status, 201);
         for via in [&server, &replica, &forwarder] {
+            assert_eq!(
+                send(Method::PUT, &unchecked, &[PEER], manifest(&fid, data.len())).status,
+                201
+            );
             let url = format!("{}/{fid}", via.volume_url());
             get(&url).error(403, "forbidden");
             assert_eq!(send(Method::HEAD, &url, &[], Vec::new()).status, 403);
@@ -87,7 +90,8 @@ fn scenario_no_public_route_reads_replaces_or_deletes_an_s3_needle() {
             get(&format!("{}/gateway/{fid}", via.volume_url())).error(400, "bad_fid");
             let list = format!("{}/{}", via.volume_url(), list.fid);
             get(&list).error(503, "volume_unavailable");
-            delete(&list).error(503, "volume_unavailable");
+            // That deletes the manifest alone.
+            assert_eq!(delete(&list).status, 202);
             assert!(get_as_peer(&gateway_url(via, &fid)).body == data);
         }
     }

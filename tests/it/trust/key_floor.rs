@@ -15,7 +15,7 @@ use super::{LIMIT, OWNER, OWNERS_PROXY};
 use crate::{
     golden_expiring::Store,
     harness::{dulse, eventually, run},
-    http::{Answer, runtime},
+    http::{Answer, get, runtime},
 };
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -128,6 +128,16 @@ impl History {
         sidecar.file.deleted.floor
     }
 
+    /// Steps all clocks. Until its next heartbeat, the volume server takes its own for wrong.
+    fn jump_ahead(&self, step: Duration) {
+        self.clock.jump_ahead(step);
+        eventually("the volume server hears the master's time", LIMIT, || {
+            let metrics = get(&format!("{}/metrics", self.store.volume_url())).text();
+            let line = metrics.lines().find(|it| it.starts_with("dulse_clock_difference"))?;
+            (line.rsplit(' ').next()?.parse::<f64>().ok()? == 0.0).then_some(())
+        });
+    }
+
     /// A new leader assigns from another range of keys.
     fn restart(self) -> Self {
         runtime().block_on(self.store.stop());
@@ -159,7 +169,7 @@ fn scenario_rising_floors_refuse_no_honest_upload_and_open_no_deleted_fid() {
             history.delete_and_vacuum();
             // A restart takes an hour.
             history.use_fids(step + HOUR);
-            history.clock.jump_ahead(step);
+            history.jump_ahead(step);
             history = match round {
                 4 | 12 => history.restart(),
                 8 => history.restore(),
