@@ -6,7 +6,7 @@ import ssl
 from pathlib import Path
 
 import images
-from commands import ROOT, SCRATCH, curl, expect, passed, run, wait_until
+from commands import SCRATCH, curl, expect, passed, run, wait_until
 
 SETTINGS = SCRATCH / "etc-dulse"
 USER_ID = 999
@@ -24,6 +24,7 @@ echo '[Unit]' >/units/sysinit.target
 export SYSTEMD_UNIT_PATH=/units:/usr/local/lib/systemd/system SYSTEMD_GENERATOR_PATH=/none
 exec /lib/systemd/systemd --unit=sysinit.target --default-standard-output=null
 """
+PIXEL_GIF = b"GIF89a\1\0\1\0\x80\0\0\0\0\0\xff\xff\xff,\0\0\0\0\1\0\1\0\0\2\2D\1\0;"
 NEW_CERTIFICATE = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes"]
 
 
@@ -38,7 +39,8 @@ def check(prefix: Path) -> None:
     expect("the process after a reload without TLS", _main_process(), process)
     passed("systemd starts the unit, and a server without TLS survives `systemctl reload`")
 
-    upload = json.loads(curl("-F", f"file=@{ROOT}/docs/pictures/cluster.png", "http://127.0.0.1:9333/submit"))
+    (SCRATCH / "pixel.gif").write_bytes(PIXEL_GIF)
+    upload = json.loads(curl("-F", f"file=@{SCRATCH}/pixel.gif", "http://127.0.0.1:9333/submit"))
     curl("--output", SCRATCH / "thumbnail", f"http://{upload['fileUrl']}?width=100&format=webp")
     expect("the thumbnail's format", (SCRATCH / "thumbnail").read_bytes()[8:12], b"WEBP")
     passed("an image worker runs in the unit's sandbox")
