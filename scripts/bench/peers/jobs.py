@@ -3,8 +3,8 @@
     scripts/check jobs [--only JOB]...
 
 browser     a browser fetches 2.7 MB of source text 100 times, against SeaweedFS
-thumbnails  photos of 20, 12 and 2 megapixels are resized twenty times each, against vipsthumbnail on one thread, less
-            its start, and against the binary that RELEASED_DULSE names, if any; then the same thumbnails are fetched
+thumbnails  photos of 20, 12 and 2 megapixels are resized ten times each, against vipsthumbnail on one thread, less
+            its start, or against the binary that RELEASED_DULSE names; then the same thumbnails are fetched
             again; and the bytes of the manual's screenshots at half their width are compared with vipsthumbnail's
 program     aws uploads, downloads and renames the first 64 MiB of MinIO's program, against MinIO
 commands    dulse get of 3,000 source files against weed download; dulse get of 45 MB of photos, and dulse delete of
@@ -52,7 +52,7 @@ SCRATCH = Path(os.environ["SCRATCH"])
 PHOTOS = Path("/usr/share/backgrounds/mate")
 LARGEST_PHOTO = PHOTOS / "abstract/Elephants_5640x3172.jpg"
 BROWSER = {"Accept-Encoding": "gzip, deflate, br, zstd", "User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}
-THUMBNAILS = 20
+THUMBNAILS = 10
 SCREENSHOTS = Path(__file__).resolve().parents[3] / "docs/pictures"
 
 
@@ -118,11 +118,12 @@ def thumbnails() -> None:
         for width, size in product((5472, 4244, 1728), (1600, 320)):
             photo, height = SCRATCH / "photo.jpg", width * 2 // 3
             run("vips", "thumbnail", LARGEST_PHOTO, f"{photo}[Q=90]", str(width), f"--height={height}", "--crop=centre")
-            name = f"Twenty JPEGs of {width * height / 1e6:.0f} megapixels to {size:,} pixels"
+            name = f"Ten JPEGs of {width * height / 1e6:.0f} megapixels to {size:,} pixels"
             uncached = partial(resize, store, photo, size, is_cached=False)
-            compare(name, uncached, "libvips", partial(resize_with_vips, photo, size), "CPU, ms")
             if released:
                 compare(name, uncached, "Released", partial(resize, released, photo, size, is_cached=False), "CPU, ms")
+            else:
+                compare(name, uncached, "libvips", partial(resize_with_vips, photo, size), "CPU, ms")
         cached = partial(resize, store, photo, size, is_cached=True)
         compare("The last thumbnails again", cached, "Uncached", uncached, "CPU, ms")
         for screenshot in sorted(SCREENSHOTS.glob("*.png")):
