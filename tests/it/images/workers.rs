@@ -42,11 +42,16 @@ fn status_field(pid: u32, name: &str) -> Option<String> {
     Some(value.split_whitespace().next()?.to_owned())
 }
 
+/// The workers that have named themselves. Until its `exec`, a child has the server's memory, and
+/// stopping it would stop the server's thread too.
+fn started_workers_of(server: &Server) -> impl Iterator<Item = u32> {
+    let has_name = |pid: &u32| status_field(*pid, "Name").is_some_and(|it| it == "dulse-image");
+    workers_of(server).into_iter().filter(has_name)
+}
+
 /// The memory of the server and its workers that the kernel cannot reclaim.
 fn anonymous_bytes(server: &Server) -> u64 {
-    // Until its `exec`, a child has the server's memory.
-    let is_worker = |pid: &u32| status_field(*pid, "Name").is_some_and(|it| it == "dulse-image");
-    let pids = workers_of(server).into_iter().filter(is_worker).chain([server.pid()]);
+    let pids = started_workers_of(server).chain([server.pid()]);
     pids.filter_map(|pid| status_field(pid, "RssAnon")?.parse::<u64>().ok()).sum::<u64>() << 10
 }
 
@@ -182,7 +187,7 @@ fn get_with_signal(server: &Server, url: &str, signal: Signal) -> (u16, String) 
         // A pause between the looks could miss the worker.
         let worker = loop {
             assert!(!response.is_finished(), "no worker was started");
-            if let Some(pid) = workers_of(server).pop() {
+            if let Some(pid) = started_workers_of(server).next() {
                 break pid;
             }
         };
