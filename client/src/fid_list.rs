@@ -33,9 +33,9 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 /// What it means that a list lacks a fid.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Nothing is done to that file.
+    /// Nothing is done to a file that the list lacks.
     Selection,
-    /// That file may be deleted, so no fid anywhere in the list may be passed over.
+    /// A file that the list lacks may be deleted, so no fid anywhere in it may be passed over.
     Comparison,
 }
 

@@ -14,7 +14,7 @@ use crate::error::{ClientError, ErrorKind};
 const CONCURRENCY: usize = 4;
 /// The timeout for the deletes. Giving up is safe, because a leftover only wastes space.
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
-/// That timeout for an upload which has little to delete, and whose caller is waiting.
+/// The timeout for the deletes of an upload that has few, and whose caller is waiting.
 pub(super) const BRIEF_LIMIT: Duration = Duration::from_millis(250);
 /// The maximum number of leftovers that a client remembers.
 const MAX_QUEUED: usize = 100_000;

@@ -111,7 +111,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten()
 }
 
-/// Those of `servers` that serve a volume now.
+/// The servers among `servers` that serve a volume now.
 pub(crate) async fn holders_of<'a>(
     client: &Client,
     servers: &'a [HealthyServer],

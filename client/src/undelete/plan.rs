@@ -17,8 +17,8 @@ use crate::{
 pub(super) enum Selection {
     /// The last version of each fid, if a delete has ended it.
     Last,
-    /// The same for a delete in the range. With `may_overwrite`, what each fid held before its first
-    /// delete or overwrite in the range.
+    /// The last version of each file that was deleted in the range. With `may_overwrite`, what each fid
+    /// held before its first delete or overwrite in the range.
     Range { range: TimeRange, may_overwrite: bool },
 }
 

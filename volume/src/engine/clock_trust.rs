@@ -37,7 +37,7 @@ pub struct ClockTrust {
     /// Each master's wall time minus this machine's boot time, in nanoseconds. A jump of our wall
     /// clock thus shows before the master's next response.
     masters: Mutex<BTreeMap<String, i128>>,
-    /// That difference for this server's own clock, when it last agreed with a master's.
+    /// This server's wall time minus its boot time, when its clock last agreed with a master's.
     agreed: Mutex<Option<i128>>,
 }
 

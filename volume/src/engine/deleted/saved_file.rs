@@ -24,7 +24,7 @@ use crate::{
 
 /// The header of format 1 has one field: the offset from which the records are dulse's own.
 const HEADER_1_BYTES: u16 = 8;
-/// That of format 2 adds the two stamps of the period, the file's length, and a checksum.
+/// The header of format 2 adds the two stamps of the period, the file's length, and a checksum.
 const HEADER_2_BYTES: u16 = 40;
 /// The size of each write. The disk begins on it at once, so that the final sync is short and does not
 /// delay those of clients.
