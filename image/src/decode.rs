@@ -26,8 +26,12 @@ use crate::{
 };
 
 /// The scales at which a JPEG is decoded, with their factors, from the smallest.
-const JPEG_SCALES: [(JpegScale, f64); 3] =
-    [(JpegScale::Eighth, 0.125), (JpegScale::Quarter, 0.25), (JpegScale::Half, 0.5)];
+const JPEG_SCALES: [(JpegScale, f64); 4] = [
+    (JpegScale::Eighth, 0.125),
+    (JpegScale::Quarter, 0.25),
+    (JpegScale::ThreeEighths, 0.375),
+    (JpegScale::Half, 0.5),
+];
 /// How much larger than the result a JPEG is decoded at least. The decoder's own reduction is less
 /// sharp than the Lanczos filter that follows it.
 const MIN_OVERSAMPLING: f64 = 1.1;
