@@ -7,8 +7,8 @@ thumbnails  photos of 20, 12 and 2 megapixels are resized ten times each, agains
             its start, or against the binary that RELEASED_DULSE names; then the same thumbnails are fetched
             again; and the bytes of the manual's screenshots at half their width are compared with vipsthumbnail's
 program     aws uploads, downloads and renames the first 64 MiB of MinIO's program, against MinIO
-commands    dulse get of 3,000 source files against weed download; dulse get of 45 MB of photos, and dulse delete of
-            3,000 files, against mc on MinIO
+commands    dulse get and dulse delete of 3,000 source files, against weed download and against mc on MinIO
+downloads   dulse get of 45 MB of photos, against weed download and mc; and their download by S3, against MinIO
 encrypted   a GET of those photos with SSE-S3, against MinIO
 scrub       a scrub of 1 GB that is not cached, against dd with O_DIRECT
 bulk        the bytes on disk for text from 32 clients, against the same from one
@@ -209,12 +209,6 @@ def commands() -> None:
         our_get, their_get = (partial(download_all, store, upload(store, files)) for store in (ours, weed))
         compare(f"`dulse get` of {count} files", our_get, "`weed download`", their_get, "CPU, ms", "elapsed, ms")
 
-        fid = json.loads(ours.run("put", f"--master={ours.master}", "--json", str(written("photos", photos()))))["fid"]
-        call(minio.client(), "PUT", f"{BUCKET}/photos", photos())
-        our_get = partial(download_all, ours, [fid])
-        their_get = partial(mc, minio, "cp", f"store/{BUCKET}/photos", SCRATCH / "download")
-        compare("`dulse get` of 45 MB of photos", our_get, "`mc cp`", their_get, "elapsed, ms")
-
         def our_delete() -> Cost:
             return cost_of(ours, partial(ours.run, "delete", f"--master={ours.master}", *upload(ours, files)))
 
@@ -224,6 +218,21 @@ def commands() -> None:
             return mc(minio, "rm", "--recursive", "--force", f"store/{BUCKET}/files")
 
         compare(f"`dulse delete` of {count} files", our_delete, "`mc rm`", their_delete, "elapsed, ms")
+
+
+def downloads() -> None:
+    file, url = written("photos", photos()), f"s3://{BUCKET}/photos"
+    with deployed("dulse", s3=True) as ours, deployed("seaweedfs") as weed, deployed("minio", s3=True) as minio:
+        fid = json.loads(ours.run("put", f"--master={ours.master}", "--json", str(file)))["fid"]
+        name, our_get = "`dulse get` of 45 MB of photos", partial(download_all, ours, [fid])
+        their_get = partial(download_all, weed, upload(weed, [("photos", photos())]))
+        compare(name, our_get, "`weed download`", their_get, "CPU, ms", "client CPU, ms")
+        for store in (ours, minio):
+            aws(store, "cp", file, url)
+        their_get = partial(mc, minio, "cp", f"store/{BUCKET}/photos", SCRATCH / "download")
+        compare(name, our_get, "`mc cp`", their_get, "elapsed, ms")
+        our_get, their_get = (partial(aws, store, "cp", url, SCRATCH / "download") for store in (ours, minio))
+        compare("`aws s3 cp` downloads them", our_get, "MinIO", their_get, "server CPU, ms")
 
 
 def encrypted() -> None:
@@ -266,7 +275,7 @@ def bulk() -> None:
     compare("256 MiB of text from 32 clients, on disk", partial(load, 32), "One client", partial(load, 1), "MB")
 
 
-JOBS = {job.__name__: job for job in (browser, thumbnails, program, commands, encrypted, scrub, bulk)}
+JOBS = {job.__name__: job for job in (browser, thumbnails, program, commands, downloads, encrypted, scrub, bulk)}
 
 
 def main() -> None:
