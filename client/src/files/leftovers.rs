@@ -59,19 +59,21 @@ impl<'a> Written<'a> {
 
     /// Deletes what it can within `limit`, or else within the default.
     pub(super) async fn delete(&self, limit: Option<Duration>) {
-        let mut needles = self.needles.lock().clone();
+        let needles = self.needles.lock().clone();
         if needles.is_empty() {
             return;
         }
-        // A manifest goes before its chunks.
-        needles.reverse();
+        let (manifests, chunks): (Vec<_>, _) = needles.into_iter().partition(|it| it.is_manifest);
         let delete = |Leftover { fid, .. }| async move {
             let deleted = self.client.delete_needle(fid, "?cm=false").await;
             if deleted.as_ref().err().is_none_or(is_final) {
                 self.forget(fid);
             }
         };
-        let deletes = stream::iter(needles).for_each_concurrent(CONCURRENCY, delete);
+        let deletes = async {
+            stream::iter(manifests).for_each_concurrent(CONCURRENCY, delete).await;
+            stream::iter(chunks).for_each_concurrent(CONCURRENCY, delete).await;
+        };
         drop(timeout(limit.unwrap_or(DELETE_LIMIT), deletes).await);
     }
 }
