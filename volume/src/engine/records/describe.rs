@@ -19,6 +19,9 @@ const JOINED_RECORDS: usize = 128;
 /// The minimum size of a read, so that the tail of a large record brings the head of the next.
 const AHEAD_BYTES: u64 = 4 << 10;
 
+/// How many large records ahead the tails are requested from the disk, so that their reads overlap.
+const PREFETCHED_RECORDS: usize = 8;
+
 pub(crate) trait NeedleVisitor {
     /// The length of the longest manifest that is read.
     const MAX_MANIFEST_BYTES: u64;
@@ -57,6 +60,9 @@ pub(crate) fn describe_live<V: NeedleVisitor>(volume: &Volume, visitor: &mut V) 
             let joined = neighbours.take_while(|entry| length_to(entry) <= JOINED_BYTES).count();
             if let Some(last) = rest[..joined].last() {
                 reader.load(first.offset, length_to(last));
+            } else if let Some(later) = rest.get(PREFETCHED_RECORDS) {
+                let end = later.offset + record_len(later.size, version);
+                reader.dat.begin_reading(end.saturating_sub(AHEAD_BYTES)..end + AHEAD_BYTES);
             }
             let (run, later) = rest.split_at(joined.max(1));
             for &LiveEntry { offset, key, size } in run {
