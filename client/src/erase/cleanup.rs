@@ -11,7 +11,7 @@ use dulse_shared::{
     id::{Fid, Ts, VolumeId},
     net::peer::PeerError,
     plural::counted,
-    protocol::{erase::DeleteVersions, listing::ListedNeedle},
+    protocol::{erase::DeleteVersions, listing::ListedNeedle, undelete::Search},
     wire::Code,
 };
 
@@ -57,7 +57,7 @@ pub(super) async fn clean_up(
     let observer = &options.observer;
     let abandoned_before = stamp_before(now(), options.older_than);
     let scratch = Scratch::create().map_err(ClientError::of_scratch)?;
-    let spooled = Arc::new(fetch_all(client, Scope::WithExpired, &scratch, observer).await?);
+    let spooled = Arc::new(fetch_all(client, Scope::ForErase, &scratch, observer).await?);
     let searcher = Searcher::new(client, None, observer).await?;
     // A wrong clock hides that a needle has expired, or that a manifest has not.
     let remains = clock_differences(client, &searcher.servers).await;
@@ -67,26 +67,27 @@ pub(super) async fn clean_up(
     cleaner.delete_expired().await?;
     let leftovers = cleaner.leftovers().await?;
     is_complete &= cleaner.search_manifests(&leftovers, &before.newest_stamps()).await;
-    let unmarked = cleaner.unmarked_chunks().await?;
+    let (unmarked, are_all_known) = cleaner.unmarked_chunks().await?;
+    is_complete &= are_all_known;
     if !is_complete {
         cleaner.keep_all(leftovers.len() + unmarked.len());
         return Ok(Cleanup { spared: 0, remains: cleaner.remains });
     }
 
-    let mut doomed = deletable(&leftovers, &cleaner.evidence, abandoned_before);
+    let mut to_delete = deletable(&leftovers, &cleaner.evidence, abandoned_before);
     // The chunks of a file whose manifest awaits a restore look like those of an abandoned upload.
     if before.lacks_volumes && !options.is_confirmed {
         let certain = deletable(&leftovers, &cleaner.evidence, Ts(0));
-        if certain.len() < doomed.len() {
-            let count = counted(doomed.len() - certain.len(), "old leftover chunk");
+        if certain.len() < to_delete.len() {
+            let count = counted(to_delete.len() - certain.len(), "old leftover chunk");
             observer.notify(Event::Notice(&format!(
                 "{count} may belong to files of a volume that is gone: unless you will restore one, pass --yes"
             )));
         }
-        doomed = certain;
+        to_delete = certain;
     }
-    let spared = leftovers.len() - doomed.len();
-    cleaner.delete_leftovers(doomed).await;
+    let spared = leftovers.len() - to_delete.len();
+    cleaner.delete_leftovers(to_delete).await;
     // The vacuum drops the manifests, so no later erase can name these chunks.
     cleaner.remains.extend(unmarked.chunks(MAX_NAMED).map(|fids| {
         let fids = named(fids.iter().copied());
@@ -126,30 +127,19 @@ impl Cleaner<'_> {
     }
 
     async fn leftovers(&self) -> Result<Vec<Leftover>, ClientError> {
-        let volumes = self.spooled.volumes.keys().copied().collect();
-        let marked = self.unreferenced(volumes, |needle| needle.chunk_of.is_some()).await?;
-        let leftover = |it: ListedNeedle| {
-            Some(Leftover { fid: it.fid, stamp: it.stamp, upload: it.chunk_of? })
-        };
-        Ok(marked.into_iter().filter_map(leftover).collect())
-    }
-
-    /// The wanted needles in these volumes that no listed manifest refers to.
-    async fn unreferenced(
-        &self,
-        volumes: BTreeSet<VolumeId>,
-        is_wanted: impl Fn(&ListedNeedle) -> bool + Send + 'static,
-    ) -> Result<Vec<ListedNeedle>, ClientError> {
         let spooled = self.spooled.clone();
         let found = blocking(move || {
-            let mut needles = Vec::new();
-            for id in volumes {
-                spooled.for_each_unreferenced(id, |_, needle| {
-                    needles.extend(Some(needle).filter(&is_wanted));
-                    Ok(())
-                })?;
+            let mut leftovers = Vec::new();
+            for id in spooled.volumes.keys() {
+                spooled.for_each_unreferenced(
+                    *id,
+                    |_, ListedNeedle { fid, stamp, chunk_of, .. }| {
+                        leftovers.extend(chunk_of.map(|upload| Leftover { fid, stamp, upload }));
+                        Ok(())
+                    },
+                )?;
             }
-            Ok(needles)
+            Ok(leftovers)
         });
         found.await.map_err(ClientError::of_scratch)
     }
@@ -167,7 +157,7 @@ impl Cleaner<'_> {
                 || needle.chunk_of.is_some_and(|upload| uploads.contains(&upload))
         };
         let search = async {
-            let mut findings = self.searcher.ended_since(Ts(0), &is_wanted).await?;
+            let mut findings = self.searcher.ended_large_files(&is_wanted).await?;
             // An undelete may have brought a manifest back since its volume was listed.
             let fids = findings.histories.keys().copied().collect();
             self.searcher.ask_for(&fids, &mut findings).await.map(|()| findings)
@@ -208,13 +198,31 @@ impl Cleaner<'_> {
     }
 
     /// An ended manifest's unmarked chunk may be a file in its own right, so only its owner can delete it.
-    async fn unmarked_chunks(&self) -> Result<Vec<Fid>, ClientError> {
-        let chunks = &self.evidence.ended - &self.evidence.needed;
-        let volumes = chunks.iter().map(|chunk| chunk.volume).collect();
-        let is_wanted =
-            move |needle: &ListedNeedle| needle.chunk_of.is_none() && chunks.contains(&needle.fid);
-        let unmarked = self.unreferenced(volumes, is_wanted).await?;
-        Ok(unmarked.into_iter().map(|needle| needle.fid).collect())
+    /// Also returns whether all of their volumes were searched.
+    async fn unmarked_chunks(&self) -> Result<(Vec<Fid>, bool), ClientError> {
+        let mut chunks = BTreeSet::from_iter(&self.evidence.ended - &self.evidence.needed);
+        chunks.retain(|chunk| self.spooled.volumes.contains_key(&chunk.volume));
+        let spooled = self.spooled.clone();
+        let unreferenced = blocking(move || {
+            for id in BTreeSet::from_iter(chunks.iter().map(|chunk| chunk.volume)) {
+                spooled.chunks_in(id)?.iter().for_each(|listed| _ = chunks.remove(listed));
+            }
+            Ok(chunks)
+        });
+        let chunks = unreferenced.await.map_err(ClientError::of_scratch)?;
+        let mut unmarked = Vec::new();
+        let mut are_all_known = true;
+        // Each batch has findings of its own, which bounds their memory.
+        for batch in Vec::from_iter(chunks).chunks(Search::MAX_FIDS) {
+            let mut findings = self.searcher.no_findings();
+            self.searcher.ask_for(&batch.iter().copied().collect(), &mut findings).await?;
+            unmarked.extend(batch.iter().filter(|chunk| {
+                let live = findings.histories.get(chunk).and_then(|history| history.live());
+                live.is_some_and(|live| live.needle.chunk_of.is_none())
+            }));
+            are_all_known &= batch.iter().all(|chunk| findings.unsearched(chunk.volume).is_none());
+        }
+        Ok((unmarked, are_all_known))
     }
 
     /// Has the volume's primary delete the versions. Returns whether it has.

@@ -36,8 +36,8 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) enum Scope<'a> {
     Collection(&'a Collection),
     All,
-    /// All needles, including those that have expired.
-    WithExpired,
+    /// Manifests, marked chunks and expired needles. An older server lists all live needles instead.
+    ForErase,
 }
 
 /// The listings of all volumes in a scope.
@@ -144,7 +144,7 @@ impl Spooled {
     }
 
     /// The needles of a volume that a live manifest lists.
-    pub(super) fn chunks_in(&self, id: VolumeId) -> io::Result<HashSet<Fid>> {
+    pub(crate) fn chunks_in(&self, id: VolumeId) -> io::Result<HashSet<Fid>> {
         Ok(self.references.read(id)?.into_iter().map(|[chunk, _]| chunk).collect())
     }
 
@@ -229,7 +229,7 @@ impl Fetcher<'_> {
         server: &HealthyServer,
         id: VolumeId,
     ) -> io::Result<Result<Spool, String>> {
-        let path = format!("{ROUTE}?volume={id}&expired={}", self.scope == Scope::WithExpired);
+        let path = format!("{ROUTE}?volume={id}&erase={}", self.scope == Scope::ForErase);
         let mut response = match self.client.peers().download(&server.cluster_url, &path).await {
             Ok(body) => JsonLines::new(body),
             Err(error) => return Ok(Err(error.to_string())),

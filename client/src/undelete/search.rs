@@ -71,7 +71,7 @@ impl<'a> Searcher<'a> {
         self.volumes.get(&id).is_some_and(is_wanted)
     }
 
-    fn no_findings(&self) -> Findings {
+    pub(crate) fn no_findings(&self) -> Findings {
         let mut findings = Findings::default();
         findings
             .expiring
@@ -94,13 +94,25 @@ impl<'a> Searcher<'a> {
     }
 
     /// Finds the wanted ones among the versions that ended at `since` or later.
-    pub(crate) async fn ended_since(
+    pub(super) async fn ended_since(
         &self,
         since: Ts,
         is_wanted: Filter<'_>,
     ) -> Result<Findings, ClientError> {
         let mut findings = self.no_findings();
-        self.ask_all(&Search::Since(since), is_wanted, &mut findings).await?;
+        self.ask_all(Search::ROUTE, &Search::Since(since), is_wanted, &mut findings).await?;
+        findings.end_search(self.volumes.keys().copied());
+        Ok(findings)
+    }
+
+    /// Finds the wanted ones among all manifests and marked chunks that have ended.
+    pub(crate) async fn ended_large_files(
+        &self,
+        is_wanted: Filter<'_>,
+    ) -> Result<Findings, ClientError> {
+        let mut findings = self.no_findings();
+        let route = format!("{}?large=true", Search::ROUTE);
+        self.ask_all(&route, &Search::Since(Ts(0)), is_wanted, &mut findings).await?;
         findings.end_search(self.volumes.keys().copied());
         Ok(findings)
     }
@@ -130,7 +142,8 @@ impl<'a> Searcher<'a> {
     ) -> Result<(), ClientError> {
         let fids: Vec<Fid> = fids.iter().copied().collect();
         for batch in fids.chunks(Search::MAX_FIDS) {
-            self.ask_all(&Search::Fids(batch.to_vec()), &|_, _| true, findings).await?;
+            self.ask_all(Search::ROUTE, &Search::Fids(batch.to_vec()), &|_, _| true, findings)
+                .await?;
             findings
                 .end_search(BTreeSet::from_iter(batch.iter().map(|fid| fid.volume)).into_iter());
         }
@@ -139,6 +152,7 @@ impl<'a> Searcher<'a> {
 
     async fn ask_all(
         &self,
+        route: &str,
         search: &Search,
         is_wanted: Filter<'_>,
         findings: &mut Findings,
@@ -157,7 +171,8 @@ impl<'a> Searcher<'a> {
             }
             findings.histories.len()
         };
-        join_all(servers.into_iter().map(|number| self.ask(number, request.clone(), add))).await;
+        join_all(servers.into_iter().map(|number| self.ask(number, route, request.clone(), add)))
+            .await;
         self.observer.notify(Event::StepEnded);
         if findings.histories.len() > MAX_FIDS {
             let text =
@@ -171,6 +186,7 @@ impl<'a> Searcher<'a> {
     async fn ask(
         &self,
         number: ServerNumber,
+        route: &str,
         request: Vec<u8>,
         add: &(dyn Fn(ServerNumber, SearchLine) -> usize + Sync),
     ) {
@@ -179,7 +195,7 @@ impl<'a> Searcher<'a> {
             if !server.is_alive() {
                 return Err("it is not running".to_owned());
             }
-            let request = Request::post(Search::ROUTE).body(Body::from(request));
+            let request = Request::post(route).body(Body::from(request));
             let response =
                 self.client.peers().send(&server.cluster_url, request, SILENCE_LIMIT).await;
             let mut response =

@@ -2,7 +2,7 @@
 //!
 //! The response has one [`ListingLine`] of JSON on each line. It is complete only if the last one is
 //! [`ListingLine::End`]. A needle that is live throughout is listed, at least once. With
-//! `&expired=true`, expired needles are listed too.
+//! `&erase=true`, the listing has what an erase needs instead: manifests, chunks and expired needles.
 
 use std::collections::BTreeMap;
 

@@ -15,7 +15,8 @@ use crate::id::{Fid, Ts, VolumeId};
 pub const DEFAULT_KEEP_DELETED: Duration = Duration::from_secs(3 * 24 * 3600);
 
 /// A search of a server's members and saved files. The response has one [`SearchLine`] of JSON on each
-/// line, and is complete only if the last one is [`SearchLine::End`].
+/// line, and is complete only if the last one is [`SearchLine::End`]. With `?large=true`, a server may
+/// omit the ended versions that are neither manifests nor marked chunks.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Search {

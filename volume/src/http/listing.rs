@@ -31,7 +31,7 @@ use crate::{
         records::{Described, NeedleVisitor, describe_live},
         volume::Volume,
     },
-    format::{BlockChecksums, GzipTable, split_pairs},
+    format::{BlockChecksums, GzipTable, NeedleMeta, split_pairs},
     maintenance::Maintenance,
     replica::Reads,
 };
@@ -39,9 +39,9 @@ use crate::{
 #[derive(Deserialize)]
 struct ListingQuery {
     volume: VolumeId,
-    /// Whether to list the expired needles too.
+    /// Whether to list the expired needles, and of the others only manifests and chunks.
     #[serde(default)]
-    expired: bool,
+    erase: bool,
 }
 
 pub(crate) fn routes(port: PublicPort) -> Router {
@@ -50,7 +50,7 @@ pub(crate) fn routes(port: PublicPort) -> Router {
 
 async fn list(
     State(port): State<PublicPort>,
-    Query(ListingQuery { volume: id, expired: lists_expired }): Query<ListingQuery>,
+    Query(ListingQuery { volume: id, erase: is_for_erase }): Query<ListingQuery>,
 ) -> Result<Body, Problem> {
     let store = &port.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
@@ -60,14 +60,14 @@ async fn list(
     }
     let maintenance = port.settings.maintenance.clone();
     let corrupt = volume.scrubbed().bad_keys().into_iter().collect();
-    let write = move |lines| Lister { volume, maintenance, lists_expired, corrupt, lines }.run();
+    let write = move |lines| Lister { volume, maintenance, is_for_erase, corrupt, lines }.run();
     Ok(JsonLines::body(port.settings.tasks.clone(), write))
 }
 
 struct Lister {
     volume: Arc<Volume>,
     maintenance: Maintenance,
-    lists_expired: bool,
+    is_for_erase: bool,
     /// The needles whose records are known to be corrupt. The metadata that they show may be wrong.
     corrupt: HashSet<NeedleKey>,
     lines: JsonLines,
@@ -91,11 +91,15 @@ impl Lister {
         let now_secs = self.volume.clock().wall_secs();
         let has_expired = needle.meta.expires_at_secs(needle.ts).is_some_and(|at| at <= now_secs);
         let belongs_to_s3 = self.volume.collection().is_s3() && has_s3_pair(&needle.meta.pairs);
-        if belongs_to_s3 || (has_expired && !self.lists_expired) {
+        if belongs_to_s3 || (has_expired && !self.is_for_erase) {
             return Ok(None);
         }
         if !has_expired && !is_late && self.corrupt.contains(&key) {
             return Err(io::Error::other("it is corrupt"));
+        }
+        // A late line replaces an earlier one of its key.
+        if self.is_for_erase && !has_expired && !is_late && !is_part_of_large_file(&needle.meta) {
+            return Ok(None);
         }
         let needle = ListedNeedle { is_late, ..version_of(self.volume.id(), needle)?.needle };
         Ok(Some(if has_expired {
@@ -128,6 +132,10 @@ impl NeedleVisitor for Lister {
             }
         }
     }
+}
+
+pub(super) fn is_part_of_large_file(meta: &NeedleMeta) -> bool {
+    meta.is_chunk_manifest || split_pairs(&meta.pairs).1.is_some()
 }
 
 /// A record as its uploader knows it: not compressed, and with the size of its chunks.

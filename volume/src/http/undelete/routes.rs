@@ -6,6 +6,7 @@ use axum::{
     Json, Router,
     body::Body,
     extract::State,
+    http::Uri,
     routing::{get, post},
 };
 use dulse_shared::{
@@ -19,7 +20,7 @@ use dulse_shared::{
 use super::{restore::restore, search::search};
 use crate::{
     disk::{OpenMode, SavedFile},
-    http::{json_lines::JsonLines, state::PublicPort},
+    http::{json_lines::JsonLines, query::Query, state::PublicPort},
     io::blocking::on_blocking_pool,
     store::Store,
 };
@@ -35,11 +36,15 @@ pub(crate) fn routes(gateway_port: PublicPort) -> Router {
 
 async fn start_search(
     State(port): State<PublicPort>,
+    uri: Uri,
     JsonRequest(request): JsonRequest<Search>,
 ) -> Result<Body, Problem> {
     let store = port.settings.store;
     store.level().active().require_lowest()?;
-    Ok(JsonLines::body(port.settings.tasks, move |lines| search(&store, request, lines)))
+    let only_large = Query::new(uri.query()).is_true("large");
+    Ok(JsonLines::body(port.settings.tasks, move |lines| {
+        search(&store, request, only_large, lines)
+    }))
 }
 
 async fn undelete(

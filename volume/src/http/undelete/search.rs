@@ -21,7 +21,11 @@ use crate::{
         volume::Volume,
     },
     erasure::UNAVAILABLE,
-    http::{json_lines::JsonLines, listing::version_of, manifest::MAX_STORED_BYTES},
+    http::{
+        json_lines::JsonLines,
+        listing::{is_part_of_large_file, version_of},
+        manifest::MAX_STORED_BYTES,
+    },
     replica::Reads,
     store::Store,
 };
@@ -43,12 +47,14 @@ struct Searcher {
     since: Ts,
     /// The wanted keys, or `None` for all.
     keys: Option<BTreeMap<VolumeId, HashSet<NeedleKey>>>,
+    /// Whether only manifests and marked chunks are wanted.
+    only_large: bool,
     lines: JsonLines,
 }
 
-pub(super) fn search(store: &Store, request: Search, lines: JsonLines) {
+pub(super) fn search(store: &Store, request: Search, only_large: bool, lines: JsonLines) {
     // A stamp of 0 means that the time is unknown.
-    let mut searcher = Searcher { since: Ts(1), keys: None, lines };
+    let mut searcher = Searcher { since: Ts(1), keys: None, only_large, lines };
     match request {
         Search::Since(since) => searcher.since = since.max(searcher.since),
         Search::Fids(fids) => {
@@ -240,6 +246,9 @@ impl Searcher {
         }
         let needle = records.describe(offset, key, size, MAX_STORED_BYTES as u64);
         let (id, saved_at) = match (origin, &needle) {
+            (_, Ok(needle)) if self.only_large && !is_part_of_large_file(&needle.meta) => {
+                return Ok(Ok(()));
+            }
             (Origin::Replica(volume), Ok(needle))
                 if expires_too_soon(volume, &needle.meta, needle.ts, ended) =>
             {
