@@ -42,6 +42,8 @@ struct faults {
     uint32_t medium_error;
     /* Unless it is 0, the error number of every request. */
     uint32_t device_error;
+    /* The time that seeks and transfers have taken so far. It wraps. */
+    uint32_t busy_us;
     /* One for each sector of the image. */
     uint8_t is_bad[];
 };
@@ -71,6 +73,7 @@ static void move_head(size_t size, off_t offset) {
     int64_t start_us = busy_until_us > now_us ? busy_until_us : now_us;
     int is_near = llabs(offset - position) <= NEAR_BYTES;
     int64_t end_us = start_us + (is_near ? 0 : faults->seek_us) + size / bytes_per_us;
+    faults->busy_us += end_us - start_us;
     busy_until_us = end_us;
     position = offset + size;
     pthread_mutex_unlock(&lock);

@@ -29,7 +29,7 @@ SECTOR_BYTES = 4096
 MEDIUM_ERRORS = (errno.ENODATA, errno.EIO, errno.EILSEQ)
 # The layout of `struct faults` in loop_disks.c.
 DELAYS_OFFSET, FAILED_READS_OFFSET, SEEKS_OFFSET = 0, 8, 12
-MEDIUM_ERROR_OFFSET, DEVICE_ERROR_OFFSET, IS_BAD_OFFSET = 20, 24, 28
+MEDIUM_ERROR_OFFSET, DEVICE_ERROR_OFFSET, BUSY_OFFSET, IS_BAD_OFFSET = 20, 24, 28, 32
 # linux/fs.h: finds the block of the device that holds a block of a file.
 FIBMAP = 1
 
@@ -52,6 +52,14 @@ class SlowDisk(FuseDisk):
     def simulate_hard_disk(self) -> None:
         """Reads and writes wait for each other, for a seek, and for their transfer."""
         _overwrite(self.faults, SEEKS_OFFSET, struct.pack("II", LATENCY_MS * 1000, HARD_DISK_MB_PER_S))
+
+    def simulate_fast_disk(self) -> None:
+        _overwrite(self.faults, SEEKS_OFFSET, struct.pack("II", 0, 0))
+
+    def busy_ms(self) -> float:
+        """The time that the hard disk has spent on seeks and transfers, modulo 71 minutes."""
+        with self.faults.open("rb") as faults:
+            return int(struct.unpack("I", os.pread(faults.fileno(), 4, BUSY_OFFSET))[0]) / 1000
 
     def reads(self) -> int:
         """The read requests that the device has completed."""

@@ -172,6 +172,7 @@ GROUPS = {
     "Benchmarks against other stores": {
         "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),
         "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
+        "hard-disks": Check("bench/peers/hard_disks.py", DOWNLOAD, f"{WRK} {FUSE_DISKS} nginx"),
         "jobs": Check("bench/peers/jobs.py", DOWNLOAD, f"{WITH_MINIO} aws vips /usr/share/backgrounds/mate"),
         "peers": Check(
             "bench/peers/peers.py",

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from page_cache import flush
 from results import KIB, Round
@@ -60,6 +60,13 @@ class Delivery:
     requests: int
     # The `fileUrl` of each response to a POST.
     file_urls: list[str]
+    seconds: float
+    median_ms: float
+    p99_ms: float
+
+    @classmethod
+    def of(cls, report: Any) -> Self:
+        return cls(report["requests"], report["file_urls"], report["elapsed"], report["p50_ms"], report["p99_ms"])
 
 
 class Meter:
@@ -105,7 +112,7 @@ def measure_each(store: Store, loads: Sequence[Load], in_turn: bool = False) -> 
     if load.method != "GET":
         # The next store must not wait for what this one did not sync.
         flush(store.directory)
-    return result, [Delivery(report["requests"], report["file_urls"]) for report in reports]
+    return result, [Delivery.of(report) for report in reports]
 
 
 def measure_serial(
@@ -131,10 +138,15 @@ def measure_serial(
 
 def send(*loads: Load) -> int:
     """Sends loads without measuring them. Returns the number of responses, and raises if one is wrong."""
+    return sum(delivery.requests for delivery in deliver(*loads))
+
+
+def deliver(*loads: Load) -> list[Delivery]:
+    """Sends loads together, and raises if a response is wrong."""
     reports = _run_together(loads)
     if errors := [error for report in reports for error in _errors(report, 0)]:
         raise ScriptError("; ".join(errors))
-    return sum(int(report["requests"]) for report in reports)
+    return [Delivery.of(report) for report in reports]
 
 
 def wait_until_idle(store: Store) -> float:

@@ -39,6 +39,8 @@ class Store(ABC):
     SYNC: ClassVar[str]
     REDUNDANCY: ClassVar[str]
     HOST: ClassVar[str] = "127.0.0.1"
+    # The number of data directories of each server. In dulse, each is a volume server.
+    DISKS: ClassVar[int] = 1
 
     def __init__(self, name: str, program: str, servers: int, s3: bool = True) -> None:
         self.name, self.program, self.servers, self.s3 = name, program, servers, s3

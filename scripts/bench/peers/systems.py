@@ -48,8 +48,6 @@ class DulseStore(Store):
     REDUNDANCY = "Two replicas; metadata in Raft on all three. TLS between servers, except for /submit"
     # The first scrub begins ten minutes after the start, and its cost would be charged to the requests of that round.
     FLAGS: ClassVar[Sequence[str]] = ("--scrub-interval=0",)
-    # The number of data directories of each server. Each is a volume server.
-    DISKS: ClassVar[int] = 1
 
     def launch(self) -> None:
         # With several disks, their masters and volume servers have the ports that follow.
@@ -121,8 +119,10 @@ class SeaweedFs(Store):
             volume, filer = _addresses(2)
             self.volume, self.s3_address = volume, gateway
             self.ports += map(_port, (volume, filer, gateway))
-            data = self.directory / str(number)
-            data.mkdir()
+            disks = [self.directory / str(number * self.DISKS + disk) for disk in range(self.DISKS)]
+            for disk in disks:
+                disk.mkdir(exist_ok=True)
+            data = ",".join(map(str, disks))
             ports = {"master": master, "volume": volume, "filer": filer, "s3": gateway}
             self.spawn(["server", f"-dir={data}", *flags, *(f"-{role}.port={_port(at)}" for role, at in ports.items())])
 
