@@ -13,14 +13,23 @@ use std::{
 use hyper::rt::{Sleep, Timer};
 use parking_lot::Mutex;
 
+use super::idle_connections::Activity;
+
 /// A reusable timer for one connection's request heads. It supports one timeout at a time.
 #[derive(Clone)]
-pub(super) struct HeadTimer(Arc<Mutex<Pin<Box<tokio::time::Sleep>>>>);
+pub(super) struct HeadTimer(Arc<State>);
+
+struct State {
+    alarm: Mutex<Pin<Box<tokio::time::Sleep>>>,
+    limit: Duration,
+    activity: Arc<Activity>,
+}
 
 impl HeadTimer {
-    /// Creates a timer for timeouts of `limit` or longer.
-    pub(super) fn new(limit: Duration) -> Self {
-        Self(Arc::new(Mutex::new(Box::pin(tokio::time::sleep(limit)))))
+    /// Creates a timer for timeouts of `limit`. The start of each makes `activity` idle.
+    pub(super) fn new(limit: Duration, activity: Arc<Activity>) -> Self {
+        let alarm = Mutex::new(Box::pin(tokio::time::sleep(limit)));
+        Self(Arc::new(State { alarm, limit, activity }))
     }
 }
 
@@ -30,6 +39,7 @@ impl Timer for HeadTimer {
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
+        self.0.activity.note_idle(tokio::time::Instant::from(deadline) - self.0.limit);
         Box::pin(Timeout { timer: self.clone(), deadline: deadline.into() })
     }
 
@@ -49,7 +59,7 @@ impl Future for Timeout {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut alarm = self.timer.0.lock();
+        let mut alarm = self.timer.0.alarm.lock();
         loop {
             ready!(alarm.as_mut().poll(context));
             if alarm.deadline() >= self.deadline {
@@ -69,7 +79,7 @@ mod tests {
     #[tokio::test]
     async fn a_timeout_ends_at_its_own_deadline_and_not_at_that_of_a_cancelled_one() {
         let limit = Duration::from_millis(40);
-        let timer = HeadTimer::new(limit);
+        let timer = HeadTimer::new(limit, Arc::default());
         assert!(timer.sleep(limit * 100).now_or_never().is_none());
         tokio::time::sleep(limit / 2).await;
         let deadline = timer.now() + limit;

@@ -14,6 +14,7 @@ pub mod connection_threads;
 pub mod feature_level;
 pub mod gateway;
 mod head_timer;
+mod idle_connections;
 pub mod incoming;
 pub mod listening;
 pub mod metered;

@@ -24,13 +24,13 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
 };
-use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
     connection::{Connection, Listener},
     connection_threads::note_request,
     head_timer::HeadTimer,
+    idle_connections::{Activity, Connections},
     metrics::RequestMetrics,
     paced_body::PacedBody,
     secure_transport::SecureTransport,
@@ -42,7 +42,7 @@ use crate::{
     wire::{Code, Problem, ProblemBody},
 };
 
-/// The limit on concurrent connections per listener. Further ones wait in the listen backlog.
+/// The limit on concurrent connections per listener. A further one replaces an idle one, or waits.
 const MAX_CONNECTIONS: u64 = 20_000;
 /// The divisor that limits one listener's connections to a quarter of the process's file
 /// descriptors, so that some are left for the other ports and for files.
@@ -57,6 +57,9 @@ const HEAD_LIMIT: Duration = Duration::from_secs(75);
 const WRITE_LIMIT: Duration = Duration::from_secs(60);
 /// The backoff after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a new connection waits for the place of an idle one, before it asks for another.
+const PLACE_WAIT: Duration = Duration::from_millis(20);
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const AMZ_REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
@@ -181,20 +184,22 @@ pub(super) fn spawn_server(
     let addresses = Arc::new(addresses);
     let shared =
         Arc::new(Shared { addresses, secure, handler, settings, metrics, clock, write_limit });
-    tasks.spawn("port", accept_loop(listener, shared, tasks.clone()));
+    tasks.spawn("port", accept_loop(listener, shared, max_connections(), tasks.clone()));
 }
 
-async fn accept_loop(listener: TcpListener, shared: Arc<Shared>, tasks: Tasks) {
-    let permits = Arc::new(Semaphore::new(max_connections()));
+async fn accept_loop(listener: TcpListener, shared: Arc<Shared>, limit: usize, tasks: Tasks) {
+    let permits = Arc::new(Semaphore::new(limit));
+    let mut connections = Connections::default();
     loop {
         let accepted = tokio::select! {
-            accepted = accept(&listener, &permits) => accepted,
+            accepted = accept(&listener, &permits, &mut connections) => accepted,
             () = tasks.stopped() => return,
         };
         match accepted {
             Ok((stream, peer, permit)) => {
-                let connection =
-                    serve_connection(stream, peer, permit, shared.clone(), tasks.clone());
+                // A child token, because polling the shared one would contend on its lock.
+                let activity = connections.add(tasks.stopping());
+                let connection = serve_connection(stream, peer, permit, shared.clone(), activity);
                 tasks.spawn_connection(connection);
             }
             Err(error) => {
@@ -211,15 +216,24 @@ fn max_connections() -> usize {
     usize::try_from(most).unwrap_or(usize::MAX)
 }
 
-/// Accepts a connection. Acquires the permit first, so that excess connections wait in the listen
+/// Accepts a connection, and makes room for it. Further connections meanwhile wait in the listen
 /// backlog. The returned stream is not registered with a runtime, because another thread may serve
 /// it.
 async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
+    connections: &mut Connections,
 ) -> io::Result<(std::net::TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-    let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
     let (stream, peer) = listener.accept().await?;
+    let permit = loop {
+        if permits.available_permits() == 0 {
+            connections.close_longest_idle();
+        }
+        if let Ok(permit) = tokio::time::timeout(PLACE_WAIT, permits.clone().acquire_owned()).await
+        {
+            break permit.map_err(io::Error::other)?;
+        }
+    };
     // macOS refuses this once the peer has reset the connection, which must not pause the listener.
     let _ = stream.set_nodelay(true);
     Ok((stream.into_std()?, peer, permit))
@@ -230,7 +244,7 @@ async fn serve_connection(
     peer: SocketAddr,
     permit: OwnedSemaphorePermit,
     shared: Arc<Shared>,
-    tasks: Tasks,
+    activity: Arc<Activity>,
 ) {
     let stream = match TcpStream::from_std(stream) {
         Ok(stream) => stream,
@@ -239,19 +253,17 @@ async fn serve_connection(
         }
     };
     let peer = Arc::new(Connection::new(shared.addresses.clone(), peer));
-    // A child token, because polling the shared one would contend on its lock.
-    let stopping = tasks.stopping();
     match &shared.secure {
         None => {
-            serve_http(WriteLimited::tcp(stream, shared.write_limit), peer, &shared, &stopping)
+            serve_http(WriteLimited::tcp(stream, shared.write_limit), peer, &shared, &activity)
                 .await
         }
         // Boxed, so that the TLS state does not enlarge the futures of plaintext connections.
         Some(secure) => {
             Box::pin(async {
                 let opening = secure.open(stream, shared.write_limit);
-                if let Some(Some(stream)) = stopping.run_until_cancelled(opening).await {
-                    serve_http(stream, peer, &shared, &stopping).await;
+                if let Some(Some(stream)) = activity.closing.run_until_cancelled(opening).await {
+                    serve_http(stream, peer, &shared, &activity).await;
                 }
             })
             .await;
@@ -260,16 +272,17 @@ async fn serve_connection(
     drop(permit);
 }
 
-/// Serves requests until the peer disconnects or the server stops.
+/// Serves requests until the peer disconnects or the connection is to be closed.
 async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     peer: Arc<Connection>,
     shared: &Arc<Shared>,
-    stopping: &CancellationToken,
+    activity: &Arc<Activity>,
 ) {
     let id = rand::random();
     let service = service_fn(move |request| {
         note_request(id);
+        activity.note_request();
         answer(request, peer.clone(), shared.clone())
     });
     let mut builder = http1::Builder::new();
@@ -277,7 +290,7 @@ async fn serve_http(
         builder.max_headers(most);
     }
     let connection = builder
-        .timer(HeadTimer::new(HEAD_LIMIT))
+        .timer(HeadTimer::new(HEAD_LIMIT, activity.clone()))
         .header_read_timeout(HEAD_LIMIT)
         .title_case_headers(shared.settings.has_titles)
         .max_header_size(shared.settings.max_head_bytes)
@@ -289,7 +302,7 @@ async fn serve_http(
     let mut connection = Box::pin(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        () = stopping.cancelled() => {
+        () = activity.closing.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
@@ -390,8 +403,16 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let permits = Arc::new(Semaphore::new(1));
-        let (stream, peer, permit) = accept(&listener, &permits).await.unwrap();
-        let shared = Arc::new(Shared {
+        let mut connections = Connections::default();
+        let (stream, peer, permit) = accept(&listener, &permits, &mut connections).await.unwrap();
+        let tasks = Tasks::new();
+        let (shared, activity) = (shared(&listener, router), connections.add(tasks.stopping()));
+        tasks.spawn_contained(serve_connection(stream, peer, permit, shared, activity));
+        (client, permits)
+    }
+
+    fn shared(listener: &TcpListener, router: Router) -> Arc<Shared> {
+        Arc::new(Shared {
             addresses: Arc::new(Listener {
                 address: listener.local_addr().unwrap(),
                 advertised: None,
@@ -402,10 +423,47 @@ mod tests {
             metrics: RequestMetrics::register(&Metrics::default(), "test"),
             clock: Clock::System,
             write_limit: WRITE_LIMIT,
-        });
-        let tasks = Tasks::new();
-        tasks.spawn_contained(serve_connection(stream, peer, permit, shared, tasks.clone()));
-        (client, permits)
+        })
+    }
+
+    #[tokio::test]
+    async fn a_full_port_closes_its_longest_idle_connection_and_no_busy_one() {
+        static RELEASED: Semaphore = Semaphore::const_new(0);
+        let held = || async { RELEASED.acquire().await.map(|_| "done").unwrap() };
+        let router = Router::new().route("/held", get(held)).route("/", get(|| async { "done" }));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (shared, tasks) = (shared(&listener, router), Tasks::new());
+        tasks.spawn_contained(accept_loop(listener, shared, 3, tasks.clone()));
+        let connect = async || TcpStream::connect(address).await.unwrap();
+        let send = async |client: &mut TcpStream, path: &str| {
+            let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n");
+            client.write_all(request.as_bytes()).await.unwrap();
+        };
+        let is_served = async |client: &mut TcpStream| {
+            let mut response = Vec::new();
+            while !response.ends_with(b"done") {
+                let read = tokio::time::timeout(DEADLINE, client.read_buf(&mut response)).await;
+                if read.unwrap().unwrap_or(0) == 0 {
+                    return false;
+                }
+            }
+            true
+        };
+
+        let (mut busy, mut newer, mut older) = (connect().await, connect().await, connect().await);
+        send(&mut busy, "/held").await;
+        for client in [&mut older, &mut newer] {
+            send(client, "/").await;
+            assert!(is_served(client).await);
+        }
+        let mut new = connect().await;
+        send(&mut new, "/").await;
+        assert!(is_served(&mut new).await);
+        assert!(!is_served(&mut older).await);
+        send(&mut newer, "/").await;
+        RELEASED.add_permits(1);
+        assert!(is_served(&mut newer).await && is_served(&mut busy).await);
     }
 
     #[tokio::test]
