@@ -1,9 +1,7 @@
 //! The limits on images, and how the process's memory limit lowers them.
 
-use std::{num::NonZero, thread::available_parallelism};
-
 use dulse_shared::{
-    memory::MemoryLimit,
+    memory::{ImageWorkers, MemoryLimit},
     wire::{Code, Problem},
 };
 use image::ImageFormat;
@@ -15,25 +13,17 @@ const MAX_SOURCE_MEGAPIXELS: u64 = 250;
 /// The limit on pixels in memory, which leaves room for the sensors that are sold as 64 megapixels.
 const MAX_DECODED_MEGAPIXELS: u64 = 70;
 const MAX_FILE_BYTES: u64 = 64 << 20;
-const MAX_WORKER_BYTES: u64 = 640 << 20;
 /// The share of the process's memory limit that each decoded megapixel requires. A worker holds
 /// about two copies of 4 MB per megapixel, and has half of the limit.
 const LIMIT_BYTES_PER_MEGAPIXEL: u64 = 16 << 20;
 pub(crate) const WORKER_CPU_SECS: u64 = 30;
 
-/// The memory of all workers together.
-fn half_of_limit() -> u64 {
-    MemoryLimit::of_process().bytes() / 2
-}
-
 pub(crate) fn worker_bytes() -> u64 {
-    half_of_limit().min(MAX_WORKER_BYTES)
+    ImageWorkers::of_process().bytes_each
 }
 
-/// One worker for each core, as far as they fit into their half of the memory limit.
 pub(crate) fn workers() -> usize {
-    let cores = available_parallelism().map_or(1, NonZero::get);
-    cores.min((half_of_limit() / worker_bytes()) as usize)
+    ImageWorkers::of_process().count
 }
 
 /// The limit on the pixels that a worker decodes, and on those of its result.

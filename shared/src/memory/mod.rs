@@ -11,4 +11,4 @@ mod pool;
 
 pub use cache::FifoCache;
 pub use limit::{LimitSource, MemoryLimit};
-pub use pool::Pool;
+pub use pool::{ImageWorkers, Pool};

@@ -1,9 +1,14 @@
 //! Divides the memory limit among the buffer pools.
 //!
 //! A share does not depend on the roles of the process. All shares together leave a quarter of the limit for
-//! what no pool counts: the program, the needle indexes, and the state of each connection.
+//! what no pool counts: the program, the needle indexes, and the state of each connection. Image workers
+//! are other processes, and have their own budget.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    num::NonZero,
+    sync::{Arc, LazyLock},
+    thread::available_parallelism,
+};
 
 use tokio::sync::Semaphore;
 
@@ -13,6 +18,9 @@ use super::MemoryLimit;
 /// of parts.
 const PARTS: u64 = 64;
 const MIB: u64 = 1 << 20;
+/// The size of [`Pool::Responses`] beyond which it takes only memory that nothing else may need.
+const ASSURED_RESPONSE_BYTES: u64 = 40 * MIB;
+const MAX_IMAGE_WORKER_BYTES: u64 = 640 * MIB;
 
 /// A process-wide pool of buffers of one kind, which gets a fixed share of the memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,10 +56,58 @@ pub enum Pool {
     RaftLog,
 }
 
+/// The memory of the image workers: one for each core, as far as they fit into half of the limit.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ImageWorkers {
+    pub count: usize,
+    pub bytes_each: u64,
+}
+
+impl ImageWorkers {
+    pub fn of_process() -> Self {
+        static CORES: LazyLock<usize> =
+            LazyLock::new(|| available_parallelism().map_or(1, NonZero::get));
+        Self::within(MemoryLimit::of_process().bytes(), *CORES)
+    }
+
+    fn within(limit_bytes: u64, cores: usize) -> Self {
+        let bytes_each = (limit_bytes / 2).min(MAX_IMAGE_WORKER_BYTES);
+        Self { count: cores.min((limit_bytes / 2 / bytes_each) as usize), bytes_each }
+    }
+
+    fn bytes(self) -> u64 {
+        self.count as u64 * self.bytes_each
+    }
+}
+
 impl Pool {
+    const ALL: [Self; 14] = [
+        Self::Sockets,
+        Self::Responses,
+        Self::SmallUploads,
+        Self::LargeUploads,
+        Self::Spools,
+        Self::Images,
+        Self::ReadCaches,
+        Self::Relay,
+        Self::CatalogCache,
+        Self::CatalogChanges,
+        Self::S3Forms,
+        Self::S3Documents,
+        Self::S3Digests,
+        Self::RaftLog,
+    ];
+
     /// The size of this pool under the process's memory limit.
     pub fn bytes(self) -> u64 {
-        self.bytes_within(MemoryLimit::of_process().bytes())
+        static RESPONSE_BYTES: LazyLock<u64> = LazyLock::new(|| {
+            response_bytes(MemoryLimit::of_process().bytes(), ImageWorkers::of_process())
+        });
+        match self {
+            Self::Responses => *RESPONSE_BYTES,
+            _ => self.bytes_within(MemoryLimit::of_process().bytes()),
+        }
     }
 
     /// Returns the process-wide semaphore with one permit for each byte of [`Pool::Relay`]. Masters
@@ -72,7 +128,7 @@ impl Pool {
     fn share(self) -> (u64, u64) {
         match self {
             Self::Sockets => (8, u64::MAX),
-            Self::Responses => (4, 40 * MIB),
+            Self::Responses => (4, ASSURED_RESPONSE_BYTES),
             Self::SmallUploads | Self::Spools => (4, 256 * MIB),
             // The cap holds twenty of S3's largest needles.
             Self::LargeUploads => (6, 164 * MIB),
@@ -88,33 +144,39 @@ impl Pool {
     }
 }
 
+/// The size of [`Pool::Responses`]: its full share, as far as the other pools and the workers leave that.
+fn response_bytes(limit_bytes: u64, workers: ImageWorkers) -> u64 {
+    let taken: u64 = Pool::ALL.map(|pool| pool.bytes_within(limit_bytes)).iter().sum();
+    let spare = limit_bytes.saturating_sub(taken).saturating_sub(workers.bytes());
+    let (parts, _) = Pool::Responses.share();
+    (Pool::Responses.bytes_within(limit_bytes) + spare).min(limit_bytes / PARTS * parts)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Pool::*, *};
 
-    const ALL: [Pool; 14] = [
-        Sockets,
-        Responses,
-        SmallUploads,
-        LargeUploads,
-        Spools,
-        Images,
-        ReadCaches,
-        Relay,
-        CatalogCache,
-        CatalogChanges,
-        S3Forms,
-        S3Documents,
-        S3Digests,
-        RaftLog,
-    ];
-
     #[test]
     fn every_pool_gets_a_share_and_all_leave_a_quarter_of_the_limit() {
         for limit in [MemoryLimit::MIN_BYTES, 256 * MIB, 1_000_000_007, 1 << 40, u64::MAX] {
-            let shares = ALL.map(|pool| pool.bytes_within(limit));
+            let shares = Pool::ALL.map(|pool| pool.bytes_within(limit));
             assert!(shares.iter().all(|share| *share >= MIB), "{limit}: {shares:?}");
             assert!(shares.iter().sum::<u64>() <= limit / 4 * 3, "{limit}: {shares:?}");
+        }
+    }
+
+    #[test]
+    fn responses_grow_with_the_limit_but_not_into_the_memory_of_workers() {
+        for (limit_mib, cores, expected_mib) in [
+            (256, 2, 16),
+            (1 << 10, 2, 40),
+            (4 << 10, 2, 256),
+            (4 << 10, 8, 40),
+            (32 << 10, 16, 2048),
+        ] {
+            let limit = limit_mib * MIB;
+            let bytes = response_bytes(limit, ImageWorkers::within(limit, cores));
+            assert_eq!(bytes / MIB, expected_mib, "{limit_mib} MiB, {cores} cores");
         }
     }
 

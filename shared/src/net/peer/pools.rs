@@ -118,5 +118,5 @@ impl fmt::Debug for Destinations {
 /// The size of a connection's buffer in each direction: 128 KiB under a small memory limit, and at
 /// most 320 KiB.
 fn buffer_bytes() -> usize {
-    (Pool::Responses.bytes() as usize / 128).max(128 << 10)
+    (Pool::Responses.bytes() as usize / 128).clamp(128 << 10, 320 << 10)
 }
