@@ -11,6 +11,9 @@ use redb::{BackendError, StorageBackend};
 
 /// How long after a miss further ones are expected.
 const RECENT: Duration = Duration::from_secs(10);
+/// The duration from which a non-blocking read counts as a miss. It blocks while the device's queue is
+/// full, and may then succeed.
+const BLOCKED_AFTER: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(super) struct DiskFile {
@@ -18,6 +21,7 @@ pub(super) struct DiskFile {
     /// Reads from the page cache only. Tests replace it, because they cannot make the kernel miss:
     /// a non-blocking read starts the disk's read, and succeeds if that ends before it returns.
     pub(super) read_cached: fn(&File, &mut [u8], u64) -> bool,
+    pub(super) blocked_after: Duration,
     pub(super) misses: CacheMisses,
 }
 
@@ -42,7 +46,7 @@ impl DiskFile {
 
     pub(super) fn open(path: &Path, may_create: bool) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create(may_create).open(path)?;
-        Ok(Self { file, read_cached, misses: CacheMisses::default() })
+        Ok(Self { file, read_cached, blocked_after: BLOCKED_AFTER, misses: CacheMisses::default() })
     }
 }
 
@@ -52,11 +56,16 @@ impl StorageBackend for DiskFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        if (self.read_cached)(&self.file, out, offset) {
-            return Ok(());
+        let began = Clock::System.boot();
+        let is_read = (self.read_cached)(&self.file, out, offset);
+        let now = Clock::System.boot();
+        if !is_read || now.since(began) >= self.blocked_after {
+            *self.misses.0.lock() = Some(now);
         }
-        *self.misses.0.lock() = Some(Clock::System.boot());
-        Ok(self.file.read_exact_at(out, offset)?)
+        if !is_read {
+            self.file.read_exact_at(out, offset)?;
+        }
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {

@@ -5,16 +5,19 @@
 //! every later read.
 
 use std::{
+    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
+use dulse_catalog::counter::is_counter;
 use dulse_shared::{
     disk::{PinnedPath, parent},
     memory::Pool,
     wire::{Commit, FeatureLevel, Item, Page, Row, Scan, behind_all},
 };
+use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use tokio::sync::{Notify, Semaphore};
 
@@ -34,6 +37,8 @@ const WINDOW: usize = if cfg!(test) { 5 } else { 128 };
 /// The maximum number of concurrent exports and transfers. Each pins one state of the file, whose
 /// pages cannot be reused meanwhile.
 const MAX_STREAMS: usize = 16;
+/// The maximum number of threads that look up the keys of one log entry.
+const MAX_LOOKUPS: usize = 32;
 
 /// A handle to one master's embedded catalog. Clones share the same rows.
 #[derive(Clone)]
@@ -204,6 +209,29 @@ impl Catalog {
         }
     }
 
+    /// Applies like `apply`, but leaves the runtime's thread free if the disk is likely to be read. The
+    /// entry's keys are then first looked up concurrently, as the leader's clients have done.
+    pub(crate) async fn apply_entry(
+        &self,
+        entry: u64,
+        commits: &[Commit],
+    ) -> io::Result<Vec<bool>> {
+        if !self.has_recent_misses() {
+            return self.apply(entry, commits);
+        }
+        let keys = Vec::from_iter(BTreeSet::from_iter(commits.iter().flat_map(keys_read_by)));
+        if keys.len() > 1 {
+            let look_up = |keys: &[&String]| {
+                let keys = Vec::from_iter(keys.iter().map(|key| (*key).clone()));
+                self.blocking(move |catalog| catalog.rows(&keys).map(drop))
+            };
+            // `apply` meets the same errors, and acts on them.
+            join_all(keys.chunks(keys.len().div_ceil(MAX_LOOKUPS)).map(look_up)).await;
+        }
+        let commits = commits.to_vec();
+        self.blocking(move |catalog| catalog.apply(entry, &commits)).await
+    }
+
     /// Reads one consistent state of the catalog: calls `copy` under the lock, then `read` without
     /// it. Fails if the catalog is damaged, and marks it as damaged if `read` finds corruption.
     pub(super) fn read<C, T>(
@@ -240,6 +268,14 @@ impl Catalog {
             self.0.damage_found.notify_one();
         }
     }
+}
+
+/// The keys at which the decision about a commit reads the catalog.
+fn keys_read_by(commit: &Commit) -> impl Iterator<Item = &String> {
+    let expected = commit.expect.iter().map(|(key, _)| key);
+    let ranges = commit.expect_none.iter().map(|(from, _)| from);
+    let counters = commit.rows.iter().map(|(key, _)| key).filter(|key| is_counter(key));
+    expected.chain(ranges).chain(counters)
 }
 
 /// Adds items to a page until it is full, or the window of unflushed changes ends at `end`. Returns

@@ -227,12 +227,7 @@ impl StateMachine {
                     flush(&self.catalog, &self.storage).await?;
                 }
                 let index = entry.log_id.index;
-                let made = if self.catalog.has_recent_misses() {
-                    let commits = commits.clone();
-                    self.catalog.blocking(move |catalog| catalog.apply(index, &commits)).await?
-                } else {
-                    self.catalog.apply(index, commits)?
-                };
+                let made = self.catalog.apply_entry(index, commits).await?;
                 self.applied.note_catalog(entry.log_id, self.catalog.applied());
                 return Ok(Some(Outcome::Committed { made }));
             }

@@ -4,13 +4,14 @@ use std::{
     fs, io,
     os::unix::fs::FileExt,
     path::PathBuf,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+    time::Duration,
 };
 
 use dulse_shared::wire::FeatureLevel;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{PAGE_BYTES, ROWS, Stored, all, has, key, put, value};
+use super::{PAGE_BYTES, ROWS, Stored, all, has, key, put, put_if, value};
 use crate::catalog::{
     Catalog,
     database::{CatalogFile, checksums_path},
@@ -235,6 +236,7 @@ fn a_read_that_waits_for_the_disk_is_noticed() {
     file.read_cached = |file, out, offset| {
         IS_CACHED.load(Ordering::Relaxed) && file.read_exact_at(out, offset).is_ok()
     };
+    file.blocked_after = Duration::MAX;
     let checksums = PageChecksums::compute(&file).unwrap();
     let file = CatalogFile::open_on_disk(file, checksums, 0).unwrap();
     let catalog = Catalog::new(stored.path.clone(), View::of(file).unwrap());
@@ -244,6 +246,47 @@ fn a_read_that_waits_for_the_disk_is_noticed() {
         assert_eq!(all(&catalog).unwrap(), stored.rows);
         assert_eq!(catalog.has_recent_misses(), !is_cached);
     }
+}
+
+#[test]
+fn a_non_blocking_read_that_succeeds_late_is_a_miss() {
+    let stored = Stored::with_checksums();
+    let mut file = DiskFile::open_locked(&stored.path).unwrap();
+    file.read_cached = |file, out, offset| {
+        std::thread::sleep(Duration::from_millis(30));
+        file.read_exact_at(out, offset).is_ok()
+    };
+    redb::StorageBackend::read(&file, 0, &mut [0; 8]).unwrap();
+    assert!(file.misses.are_recent());
+}
+
+/// The disk ends a read only once another one is in flight, or after a long time.
+#[tokio::test]
+async fn the_keys_of_an_entry_are_looked_up_concurrently() {
+    static IS_SLOW: AtomicBool = AtomicBool::new(false);
+    static READERS: AtomicUsize = AtomicUsize::new(0);
+    static HAVE_OVERLAPPED: AtomicBool = AtomicBool::new(false);
+    let stored = Stored::with_checksums();
+    let mut file = DiskFile::open_locked(&stored.path).unwrap();
+    file.read_cached = |_, _, _| {
+        HAVE_OVERLAPPED.fetch_or(READERS.fetch_add(1, Ordering::SeqCst) > 0, Ordering::SeqCst);
+        for _ in 0..1_000 {
+            if IS_SLOW.load(Ordering::SeqCst) && !HAVE_OVERLAPPED.load(Ordering::SeqCst) {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        }
+        READERS.fetch_sub(1, Ordering::SeqCst);
+        false
+    };
+    let checksums = PageChecksums::compute(&file).unwrap();
+    let file = CatalogFile::open_on_disk(file, checksums, 0).unwrap();
+    let catalog = Catalog::new(stored.path.clone(), View::of(file).unwrap());
+    IS_SLOW.store(true, Ordering::SeqCst);
+
+    let commits = [put_if((&key(1), 1), "x"), put_if((&key(77), 2), "y")];
+    let held = catalog.apply_entry(catalog.applied() + 1, &commits).await.unwrap();
+    assert_eq!(held, [true, false]);
+    assert!(HAVE_OVERLAPPED.load(Ordering::SeqCst));
 }
 
 #[test]
