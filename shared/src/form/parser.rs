@@ -218,8 +218,7 @@ impl FormParser {
     fn data(&mut self) -> Result<Option<Event>, FormError> {
         let delimiter_len = self.delimiter.needle().len();
         let len = match self.delimiter.find(&self.buffer) {
-            // Hold back the last bytes, which may be a CR and the start of a delimiter.
-            None => self.buffer.len().saturating_sub(delimiter_len),
+            None => self.start_of_partial_delimiter(),
             Some(at) if self.is_crlf == Some(false) || self.buffer[..at].ends_with(b"\r") => {
                 let cr_len = usize::from(self.is_crlf == Some(true));
                 if at == cr_len {
@@ -236,6 +235,18 @@ impl FormParser {
             },
         };
         Ok((len > 0).then(|| Event::Data(self.buffer.split_to(len))))
+    }
+
+    /// The position of the last bytes if they may be a CR and the start of a delimiter, or else the
+    /// buffer's length. Holding back more would make [`Self::push`] copy the next piece.
+    fn start_of_partial_delimiter(&self) -> usize {
+        let delimiter = self.delimiter.needle();
+        let len = self.buffer.len();
+        let may_start_delimiter = |at: &usize| {
+            let rest = &self.buffer[*at..];
+            delimiter.starts_with(rest.strip_prefix(b"\r").unwrap_or(rest))
+        };
+        (len.saturating_sub(delimiter.len())..len).find(may_start_delimiter).unwrap_or(len)
     }
 
     fn end_part(&mut self, delimiter_len: usize) -> Result<Option<Event>, FormError> {

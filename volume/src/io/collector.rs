@@ -1,6 +1,6 @@
 //! Collects the chunks of a body into one needle's data, and checksums them as they arrive.
 //!
-//! Up to a megabyte stays in memory, and a body of one chunk, as small ones are, is not copied. A
+//! Up to a megabyte stays in memory, and a body of one chunk is not copied. A
 //! longer body stays in memory if its length is known and [`large_buffer`] has space for it. Any
 //! other goes into a spool file.
 
@@ -97,7 +97,11 @@ impl<'a> Collector<'a> {
         if let Some(spooler) = &mut self.spooler {
             return spooler.push(chunk).await;
         }
-        if len <= large_above_bytes(self.expected) {
+        // Only a master in this process sends such a chunk, and its own budget holds the memory.
+        let is_buffered_by_sender = self.len() == 0
+            && len > SPOOLED_ABOVE_BYTES
+            && matches!(self.sender, SpoolSource::Client(_));
+        if is_buffered_by_sender || len <= large_above_bytes(self.expected) {
             self.join(chunk);
             return Ok(());
         }

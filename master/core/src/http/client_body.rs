@@ -33,6 +33,8 @@ pub struct ClientBody {
     /// The last received chunk, held until it is in the copy, because a send can be cancelled at
     /// any time.
     uncopied: Option<Bytes>,
+    /// The start of the body, if it was put back. It counts as not yet received.
+    unread: Option<Bytes>,
 }
 
 impl ClientBody {
@@ -46,6 +48,7 @@ impl ClientBody {
             has_ended: false,
             copy: None,
             uncopied: None,
+            unread: None,
         }
     }
 
@@ -65,23 +68,34 @@ impl ClientBody {
     /// Reads and discards the rest of the body for a limited time, so that the client can read the
     /// response.
     pub async fn discard(mut self) {
-        self.copy = None;
+        (self.copy, self.unread) = (None, None);
         if !self.has_ended {
             self.incoming.discard().await;
         }
     }
 
-    /// Reads a body of `length` bytes into memory. One that arrives in one chunk is not copied.
-    pub(super) async fn read_whole(&mut self, length: usize) -> Result<Bytes, Problem> {
-        let first = self.receive().await?.unwrap_or_default();
-        let Some(second) = self.receive().await? else { return Ok(first) };
-        let mut whole = Vec::with_capacity(length);
-        whole.extend_from_slice(&first);
-        whole.extend_from_slice(&second);
+    /// Reads a body of `length` bytes into `whole`, which keeps what a cancelled call has read. A body
+    /// that arrives in one chunk is returned instead, without a copy.
+    pub(super) async fn read_whole(
+        &mut self,
+        whole: &mut Vec<u8>,
+        length: usize,
+    ) -> Result<Option<Bytes>, Problem> {
         while let Some(chunk) = self.receive().await? {
+            if whole.is_empty() && !self.incoming.is_being_sent() {
+                self.has_ended = true;
+                return Ok(Some(chunk));
+            }
+            whole.reserve_exact(length.saturating_sub(whole.len()));
             whole.extend_from_slice(&chunk);
         }
-        Ok(whole.into())
+        Ok(None)
+    }
+
+    /// Puts back everything that has been read so far.
+    pub(super) fn unread(&mut self, start: Bytes) {
+        self.received_bytes = 0;
+        self.unread = Some(start).filter(|start| !start.is_empty());
     }
 
     /// Starts keeping a copy of the body, so that it can be sent again. Call it before the first
@@ -136,7 +150,11 @@ impl ClientBody {
         if self.has_ended {
             return Ok(None);
         }
-        let Some(chunk) = self.pace.next_chunk(&mut self.incoming).await? else {
+        let next = match self.unread.take() {
+            Some(start) => Some(start),
+            None => self.pace.next_chunk(&mut self.incoming).await?,
+        };
+        let Some(chunk) = next else {
             self.has_ended = true;
             return Ok(None);
         };

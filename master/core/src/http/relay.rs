@@ -1,14 +1,13 @@
 //! Relays an upload to a volume server, unchanged and in bounded memory.
 //!
-//! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore
-//! be sent to another volume if the first one fails.
+//! A body is buffered if there is memory for it, and otherwise spooled while it is streamed. Either
+//! can therefore be sent to another volume if the first one fails.
 //!
 //! Each layer of a route copies the handler's future, so the parts that a small local upload does
 //! not need are boxed.
 
 use std::{
     path::PathBuf,
-    pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -30,10 +29,13 @@ use dulse_shared::{
     protocol::{chunk_mark::UploadId, disk_progress::DiskProgress},
     wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
 };
-use futures_util::StreamExt;
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::{
-    sync::{Semaphore, SemaphorePermit, mpsc},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     time::{sleep, timeout},
 };
 
@@ -44,8 +46,14 @@ use super::{
 };
 use crate::volume_layout::ServerLocation;
 
-/// The maximum size of a body that is buffered in memory. It covers most files.
-const MAX_BUFFERED_BYTES: u32 = 1 << 20;
+/// The maximum size of a body that may take the last of the memory budget. It covers most files.
+const MAX_SMALL_BYTES: usize = 1 << 20;
+/// The maximum size of a body that is buffered in memory. It covers a camera's photos.
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
+/// How long a body may take to arrive before it gives up its buffer, if memory is short.
+const BUFFER_PATIENCE: Duration = Duration::from_secs(1);
+/// The size of the pieces in which a large buffer is sent, each of which counts as progress.
+const PIECE_BYTES: usize = 256 << 10;
 /// How long a volume server may neither read nor respond before the upload fails. It exceeds the
 /// server's own wait for capacity. A whole upload has no deadline, because it may be large and its
 /// link slow.
@@ -60,17 +68,16 @@ pub struct Relay {
     /// The memory budget for buffered bodies, and for copies that cannot be spooled, with one
     /// permit for each byte. Bodies that do not fit are streamed.
     memory: Arc<Semaphore>,
+    /// The size of `memory`.
+    memory_bytes: usize,
     pub(super) spools: Arc<SpoolDir>,
     stall_limit: Duration,
 }
 
 /// The body of an upload.
 pub enum Upload<'a> {
-    Buffered {
-        bytes: Bytes,
-        /// The body's share of the memory budget.
-        _permit: SemaphorePermit<'a>,
-    },
+    /// A whole body, which holds its share of the memory budget until its last clone is dropped.
+    Buffered(Bytes),
     /// A body that is still arriving from the client.
     Streamed {
         body: &'a mut ClientBody,
@@ -82,16 +89,20 @@ pub enum Upload<'a> {
 impl Upload<'_> {
     pub(super) fn length(&self) -> Option<u64> {
         match self {
-            Self::Buffered { bytes, .. } => Some(bytes.len() as u64),
+            Self::Buffered(bytes) => Some(bytes.len() as u64),
             Self::Streamed { length, .. } => *length,
         }
+    }
+
+    pub(super) fn is_small(&self) -> bool {
+        self.length().is_some_and(|length| length <= MAX_SMALL_BYTES as u64)
     }
 
     /// Returns a closure that tells whether the upload could still be restarted. It can be called
     /// while the upload is being sent.
     pub(super) fn rewind_test(&self) -> impl Fn() -> bool + use<> {
         let copy = match self {
-            Self::Buffered { .. } => None,
+            Self::Buffered(_) => None,
             Self::Streamed { body, .. } => Some(body.copy_token()),
         };
         move || copy.as_ref().is_none_or(|copy| copy.strong_count() > 0)
@@ -100,10 +111,26 @@ impl Upload<'_> {
     /// Prepares to send the upload again from its first byte, and returns whether that is possible.
     pub(super) async fn rewind(&mut self) -> bool {
         match self {
-            Self::Buffered { .. } => true,
+            Self::Buffered(_) => true,
             Self::Streamed { body, .. } => body.rewind().await,
         }
     }
+}
+
+/// Ties a share of the memory budget to the data that it pays for.
+fn held(data: impl AsRef<[u8]> + Send + 'static, permit: OwnedSemaphorePermit) -> Bytes {
+    struct Held<T> {
+        data: T,
+        _permit: OwnedSemaphorePermit,
+    }
+
+    impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
+        fn as_ref(&self) -> &[u8] {
+            self.data.as_ref()
+        }
+    }
+
+    Bytes::from_owner(Held { data, _permit: permit })
 }
 
 impl Relay {
@@ -118,6 +145,7 @@ impl Relay {
             http: PeerClient::for_public_ports(authorities),
             local: OnceLock::new(),
             memory: Pool::relay_permits(),
+            memory_bytes: Pool::Relay.bytes() as usize,
             spools: SpoolDir::new(spool_dir, progress),
             stall_limit: STALL_LIMIT,
         }
@@ -134,18 +162,46 @@ impl Relay {
         self.local.get().map(|local| local.url.clone())
     }
 
-    /// Buffers a small body if there is memory for it, and otherwise leaves it to be streamed.
-    pub async fn receive<'a>(&'a self, body: &'a mut ClientBody) -> Result<Upload<'a>, Problem> {
+    /// Buffers a body if there is memory for it, and otherwise leaves it to be streamed.
+    pub async fn receive<'a>(&self, body: &'a mut ClientBody) -> Result<Upload<'a>, Problem> {
         let length = body.length()?;
-        if let Some(length) = length.and_then(|length| u32::try_from(length).ok())
-            && length <= MAX_BUFFERED_BYTES
-            && let Ok(permit) = self.memory.try_acquire_many(length)
-        {
-            let bytes = body.read_whole(permit.num_permits()).await?;
-            return Ok(Upload::Buffered { bytes, _permit: permit });
+        if let Some(permit) = length.and_then(|length| self.reserve(length)) {
+            let mut data = Vec::new();
+            let is_whole = tokio::select! {
+                biased;
+                read = body.read_whole(&mut data, permit.num_permits()) => match read? {
+                    Some(only_chunk) => return Ok(Upload::Buffered(held(only_chunk, permit))),
+                    None => true,
+                },
+                () = self.wants_memory_back() => false,
+            };
+            if is_whole {
+                return Ok(Upload::Buffered(held(data, permit)));
+            }
+            body.unread(held(data, permit));
         }
         Box::pin(body.begin_copy(&self.spools, self.memory.clone())).await;
         Ok(Upload::Streamed { body, length })
+    }
+
+    /// Takes the memory for a body, without waiting. Large bodies leave half of it to small ones.
+    fn reserve(&self, length: u64) -> Option<OwnedSemaphorePermit> {
+        let length = usize::try_from(length).ok().filter(|it| *it <= MAX_BUFFERED_BYTES)?;
+        let spared = if length <= MAX_SMALL_BYTES { 0 } else { self.memory_bytes / 2 };
+        if self.memory.available_permits() < length + spared {
+            return None;
+        }
+        self.memory.clone().try_acquire_many_owned(u32::try_from(length).ok()?).ok()
+    }
+
+    /// Resolves once a sender has proved slow, while more than a quarter of the memory is taken.
+    async fn wants_memory_back(&self) {
+        loop {
+            sleep(BUFFER_PATIENCE).await;
+            if self.memory.available_permits() < self.memory_bytes / 4 * 3 {
+                return;
+            }
+        }
     }
 
     /// Sends an upload from its first byte. Dropping the future cancels the request.
@@ -164,34 +220,37 @@ impl Relay {
                 Box::pin(client.call(address, target.request(body, length), limit)).await;
             response.map_err(|error| failure(url, error))
         };
-        match upload {
-            Upload::Buffered { bytes, .. } => {
-                let Some(local) = self.local.get().filter(|local| local.url == *address) else {
-                    return call(bytes.clone().into(), None, self.stall_limit).await;
-                };
-                let request = target.request(bytes.clone().into(), Some(bytes.len() as u64));
-                let stored =
-                    timeout(self.stall_limit, local.upload(request.map_err(unknown_outcome)?));
-                stored.await.unwrap_or_else(|_| Err(stalled(url, self.stall_limit)))
-            }
-            Upload::Streamed { body, length } => {
-                let (sender, receiver) = mpsc::channel(1);
-                tokio::select! {
-                    response = call(piped(receiver), *length, Duration::MAX) => response,
-                    problem = Box::pin(self.feed(body, sender, url)) => Err(problem),
+        let (length, is_small) = (upload.length(), upload.is_small());
+        let chunks = match upload {
+            Upload::Buffered(bytes) => {
+                if let Some(local) = self.local.get().filter(|local| local.url == *address) {
+                    let request = target.request(bytes.clone().into(), length);
+                    let stored =
+                        timeout(self.stall_limit, local.upload(request.map_err(unknown_outcome)?));
+                    return stored.await.unwrap_or_else(|_| Err(stalled(url, self.stall_limit)));
                 }
+                if is_small {
+                    return call(bytes.clone().into(), None, self.stall_limit).await;
+                }
+                let bytes = &*bytes;
+                stream::iter(bytes.chunks(PIECE_BYTES)).map(|it| Ok(bytes.slice_ref(it))).boxed()
             }
+            Upload::Streamed { body, .. } => body.chunks().boxed(),
+        };
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::select! {
+            response = call(piped(receiver), length, Duration::MAX) => response,
+            problem = Box::pin(self.feed(chunks, sender, url)) => Err(problem),
         }
     }
 
     /// Passes the body to [`piped`]. Returns only if the client fails, or the volume server stalls.
     async fn feed(
         &self,
-        body: &mut ClientBody,
+        mut chunks: BoxStream<'_, Result<Bytes, Problem>>,
         sender: mpsc::Sender<Option<Bytes>>,
         url: &str,
     ) -> Problem {
-        let mut chunks = pin!(body.chunks());
         loop {
             let chunk = match chunks.next().await.transpose() {
                 Ok(chunk) => chunk,
@@ -293,7 +352,6 @@ mod tests {
 
     use axum::{Json, Router, http::StatusCode, routing::post};
     use dulse_shared::net::{incoming::Incoming, tasks::Tasks};
-    use futures_util::stream;
     use http_body_util::BodyExt;
 
     use super::*;
@@ -307,6 +365,55 @@ mod tests {
         });
         let headers = HeaderMap::new();
         ClientBody::new(&headers, Incoming::new(&headers, Body::from_stream(pieces)), 1 << 20)
+    }
+
+    /// A body of `length` bytes, of which all but the first half arrive only after `delay`.
+    fn delayed_body(length: usize, delay: Duration) -> (ClientBody, Vec<u8>) {
+        let data: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+        let halves = [(Duration::ZERO, &data[..length / 2]), (delay, &data[length / 2..])];
+        let halves = stream::iter(halves.map(|(delay, half)| (delay, half.to_vec())));
+        let pieces = halves.then(|(delay, half)| async move {
+            tokio::time::sleep(delay).await;
+            Ok::<_, std::io::Error>(half)
+        });
+        let headers = HeaderMap::from_iter([(header::CONTENT_LENGTH, length.into())]);
+        let incoming = Incoming::new(&headers, Body::from_stream(pieces));
+        (ClientBody::new(&headers, incoming, 256 << 20), data)
+    }
+
+    fn relay_with(memory_bytes: usize) -> Relay {
+        Relay {
+            memory: Semaphore::new(memory_bytes).into(),
+            memory_bytes,
+            ..Relay::new(None, std::env::temp_dir(), DiskProgress::default())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_photo_is_buffered_if_it_leaves_half_of_the_memory() {
+        for (memory_bytes, is_buffered) in [(6 << 20, true), (5 << 20, false)] {
+            let relay = relay_with(memory_bytes);
+            let (mut body, data) = delayed_body(3 << 20, Duration::ZERO);
+            let upload = relay.receive(&mut body).await.unwrap();
+            assert_eq!(matches!(&upload, Upload::Buffered(bytes) if *bytes == data), is_buffered);
+            drop(upload);
+            assert_eq!(relay.memory.available_permits(), memory_bytes);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_slow_sender_gives_up_its_buffer_if_memory_is_short() {
+        let relay = relay_with(8 << 20);
+        let (mut body, data) = delayed_body(3 << 20, 4 * BUFFER_PATIENCE);
+        let Upload::Streamed { body, .. } = relay.receive(&mut body).await.unwrap() else {
+            panic!("it held the memory until its end");
+        };
+        for _ in 0..2 {
+            let chunks: Vec<_> = body.chunks().map(|it| it.unwrap().to_vec()).collect().await;
+            assert!(chunks.concat() == data);
+            assert_eq!(relay.memory.available_permits(), 8 << 20);
+            assert!(body.rewind().await);
+        }
     }
 
     #[tokio::test]

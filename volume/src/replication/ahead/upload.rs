@@ -119,6 +119,10 @@ impl SendAhead {
 
 impl Upload {
     async fn push(&mut self, mut chunk: Bytes) {
+        // An upload that arrives all at once gains nothing from a head start.
+        if chunk.len() as u64 > SPOOLED_ABOVE_BYTES {
+            self.first = None;
+        }
         if let Some(first) = &mut self.first {
             first.extend_from_slice(&chunk);
             let Some(first) = self.first.take_if(|first| first.len() >= FIRST_BYTES) else {

@@ -141,7 +141,7 @@ pub(super) async fn send_to_any(
         assignment = match failures.assign_next(state, wanted).await {
             // Volumes may still take smaller uploads, so this upload's own error is more
             // informative.
-            Err(_) if matches!(upload, Upload::Streamed { .. }) => return Err(problem),
+            Err(_) if !upload.is_small() => return Err(problem),
             assigned => assigned?,
         };
     }
