@@ -1,6 +1,6 @@
 //! Replicas that are too damaged to be the source of a copy.
 
-use dulse_volume::disk::simulated::BAD_SECTOR_BYTES;
+use dulse_volume::disk::simulated::{BAD_SECTOR_BYTES, Fault, Operation};
 use rustix::io::Errno;
 
 use super::{
@@ -116,6 +116,27 @@ fn scenario_a_replica_whose_repair_needs_its_lost_index_is_replaced() {
         let range = 0..sectors * BAD_SECTOR_BYTES;
         let damage = Damage { server: WORN, extension, kind: Kind::BadSectors, range };
         volume.damage(&cluster, &[WORN, OTHER], &damage);
+    }
+    cluster.add_server();
+    volume.scrub(&cluster).unwrap();
+    verify_replaced(cluster, &volume);
+}
+
+/// OpenZFS reads a block before it overwrites a part of it, and fails with `ECKSUM` if that is corrupt.
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_replica_whose_repairs_keep_failing_is_replaced() {
+    /// The number of `ECKSUM` on Linux, where it is `EBADE`.
+    const ECKSUM: i32 = 52;
+    let mut cluster = Cluster::start(2, 0);
+    let mut volume = Volume::create(&cluster, 1, 2, "failing repairs".to_owned());
+    let dat = volume.dat(&cluster, WORN);
+    let start = dat.records.iter().find(|record| record.key == 1).unwrap().range.start + 100;
+    let damage =
+        Damage { server: WORN, extension: "dat", kind: Kind::Garbage, range: start..start + 8 };
+    volume.damage(&cluster, &[WORN, OTHER], &damage);
+    for _ in 0..1_000 {
+        cluster.servers[WORN].disk.plan(Operation::Write, Some("dat"), 0, Fault::Fails(ECKSUM));
     }
     cluster.add_server();
     volume.scrub(&cluster).unwrap();

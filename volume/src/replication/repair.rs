@@ -180,9 +180,16 @@ async fn repair_needle(
     let Some((bad, successor)) = described.await? else { return Ok(()) };
     for other in others {
         let repaired = async {
-            let record = fetch_from(replicator, &other, volume, bad, successor).await?;
-            let here = volume.clone();
-            on_blocking_pool(move || repair_record(&here, &bad, &record)).await
+            let record = Arc::new(fetch_from(replicator, &other, volume, bad, successor).await?);
+            let (here, copy) = (volume.clone(), record.clone());
+            let written = on_blocking_pool(move || repair_record(&here, &bad, &copy)).await;
+            if let Err(error) = &written
+                && error.raw_os_error().is_some()
+            {
+                tracing::warn!(volume = %volume.id(), %key, "cannot overwrite a corrupt needle: {error}");
+                watch(replicator, volume.id(), FailedRead::Repair(bad, record));
+            }
+            written
         };
         let from = &other.url;
         match repaired.await {

@@ -1,5 +1,6 @@
 //! Finds the *unreadable* replicas: those with a lasting read error that is no known bad sector. A copy
-//! cannot go past such an error, so the masters replace the replica from another.
+//! cannot go past such an error, so the masters replace the replica from another. They do the same for
+//! one whose repairs keep failing: ZFS reads a block before it overwrites a part of it.
 //!
 //! A failed read is repeated until it succeeds, or the replica has left its volume.
 
@@ -16,7 +17,11 @@ use parking_lot::Mutex;
 use super::{frame, send::Replicator};
 use crate::{
     disk::ZeroFilled,
-    engine::{log::Records, volume::Volume, wear::verify_index},
+    engine::{
+        log::{BadRecord, RecordBytes, Records, repair_record},
+        volume::Volume,
+        wear::verify_index,
+    },
     format::record_len,
     io::blocking::on_blocking_pool,
 };
@@ -40,6 +45,8 @@ pub(super) enum FailedRead {
     /// Records on bad sectors, and the index rows that their repair needs. Only a vacuum could rewrite
     /// that index, and it needs those records.
     RecordsAndIndex,
+    /// A corrupt record that could not be overwritten with this intact copy.
+    Repair(BadRecord, Arc<RecordBytes>),
 }
 
 impl FailedRead {
@@ -69,6 +76,7 @@ impl FailedRead {
                 io::Error::other("its index and its records on bad sectors are both lost")
             }
             Self::RecordsAndIndex => return None,
+            Self::Repair(bad, record) => return repair_record(volume, &bad, &record).err(),
         };
         let is_of_disk =
             matches!(DiskFailure::of(&error), DiskFailure::Unreadable | DiskFailure::Other)
@@ -158,7 +166,7 @@ async fn repeat_while_failing(replicator: &Replicator, volume: Arc<Volume>, read
         if failures == LASTING_FAILURES {
             tracing::error!(
                 volume = %id,
-                "this replica has a lasting read error, so it cannot be copied: {error}; see `dulse status`"
+                "this replica has a lasting disk error, so it must be replaced: {error}; see `dulse status`"
             );
         }
     }
