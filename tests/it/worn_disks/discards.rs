@@ -131,3 +131,27 @@ fn scenario_a_drain_during_read_errors_fails_and_its_files_follow_once_the_disk_
     assert!(text.contains("can be shut down"), "{text}");
     volume.assert_intact_on(&cluster, &[1]);
 }
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_verification_goes_before_a_requested_scrub() {
+    let (mut cluster, volume) = volume_on(2, "verified");
+    let mut large = Volume::create(&cluster, 2, 1, "scrubbed".to_owned());
+    // Its scrub takes over five minutes.
+    for _ in 0..40 {
+        let key = large.new_key();
+        large.write(&cluster, key, Some(crate::needles::body(key, 500_000))).unwrap();
+    }
+    cluster.servers[0].slow_down_scrubs();
+    cluster.restart(0, Ending::Stop);
+    large.verify(&cluster).unwrap();
+    let mut scrub = cluster.spawn(&large.scrub_words());
+    large.expect(&cluster, "the scrub has begun", || {
+        let status = crate::http::get(&format!("http://{}/metrics", cluster.address(0))).text();
+        let has_read =
+            |line: &str| line.starts_with("dulse_scrub_bytes_total") && !line.ends_with(" 0");
+        status.lines().any(has_read).then_some(()).ok_or_else(|| scrub.progress().text())
+    });
+    volume.drain(&cluster, 1).unwrap();
+    assert_eq!(scrub.progress().is_success, None, "the drain has waited for the scrub");
+}

@@ -85,6 +85,11 @@ impl SimulatedServer {
         server
     }
 
+    /// Slows the scrubs of later runs down, but not their verifications.
+    pub(super) fn slow_down_scrubs(&mut self) {
+        self.config.routine.scrub_bytes_per_sec = NonZeroU64::new(64 << 10);
+    }
+
     /// The `host:port` of the public port.
     pub(super) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.config.port)

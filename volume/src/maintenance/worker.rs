@@ -1,7 +1,7 @@
 //! The background worker of one data directory: a thread that runs one job at a time.
 //!
-//! An operator's request and a verification preempt an automatic scrub, and so does a vacuum when space
-//! is short.
+//! An operator's request preempts an automatic scrub. A verification preempts any other scrub, and so
+//! does a vacuum when space is short.
 //! Nothing interrupts a vacuum, which holds a claim on disk space. Every pause ends at once when
 //! the server stops. Each kind of job has its own file, and an arm in [`Worker::perform`].
 
@@ -244,8 +244,14 @@ impl Worker {
     /// Runs the jobs that preempt the current scrub.
     fn give_way(&self) {
         let is_asked_for = || self.state.lock().running.last().is_some_and(|at| at.is_asked_for);
-        while !is_asked_for() {
-            if let Some(requested) = self.take_requested() {
+        let is_verification = || {
+            let state = self.state.lock();
+            state.running.last().is_some_and(|at| state.verifications.is_scrubbing(at.volume))
+        };
+        while !is_verification() {
+            if !is_asked_for()
+                && let Some(requested) = self.take_requested()
+            {
                 self.perform(requested);
             } else if !verify_next(self) {
                 break;
