@@ -11,6 +11,8 @@ pub(crate) struct Mount<'a> {
     pub(crate) root: PathBuf,
     pub(crate) point: PathBuf,
     pub(crate) file_system_type: &'a str,
+    /// What is mounted: a device, or a ZFS dataset.
+    pub(crate) source: &'a str,
     /// The file system's own options, separated by commas.
     pub(crate) options: &'a str,
 }
@@ -26,7 +28,8 @@ pub(crate) fn mounts(mount_info: &str) -> impl Iterator<Item = Mount<'_>> {
             root: unescape(place.next()?),
             point: unescape(place.next()?),
             file_system_type: file_system.next()?,
-            options: file_system.nth(1).unwrap_or_default(),
+            source: file_system.next().unwrap_or_default(),
+            options: file_system.next().unwrap_or_default(),
         })
     })
 }

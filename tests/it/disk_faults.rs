@@ -4,6 +4,8 @@ mod destroyed;
 mod ext4;
 mod files;
 mod full;
+#[cfg(target_os = "linux")]
+mod pools;
 pub(crate) mod read_only;
 mod slow;
 mod slow_masters;

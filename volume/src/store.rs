@@ -298,7 +298,7 @@ impl Store {
 
     /// The free bytes on all disks. A disk with several data directories counts once.
     pub fn free_bytes(&self) -> u64 {
-        let free = self.0.dirs.iter().map(|dir| (dir.device(), dir.free_bytes()));
+        let free = self.0.dirs.iter().map(|dir| (dir.pool_id(), dir.free_bytes()));
         free.collect::<BTreeMap<u64, u64>>().values().sum()
     }
 
@@ -311,7 +311,11 @@ impl Store {
             max_volumes: slots_of(dir, volumes),
             volumes,
             total_bytes: dir.total_bytes(),
-            free_bytes: dir.space().available_bytes(),
+            free_bytes: if dir.space().refuses_writes() {
+                0
+            } else {
+                dir.space().available_bytes()
+            },
             min_free_bytes: dir.min_free_bytes(),
             is_low: dir.is_low(),
             trouble: dir.failure().map(str::to_owned),

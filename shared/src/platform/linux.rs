@@ -1,24 +1,27 @@
 //! Information about a Linux system and its file systems.
 
 use std::{
-    collections::BTreeMap,
     ffi::CStr,
     fs::{self, File},
     io,
-    os::fd::AsRawFd,
+    os::{fd::AsRawFd, unix::fs::MetadataExt},
     path::{Path, PathBuf},
 };
 
+use ring::digest::{SHA256, digest};
 use rustix::{
-    fs::{AtFlags, CWD, Mode, OFlags, StatVfs, StatVfsMountFlags, fstatvfs, linkat, open, statvfs},
+    fs::{
+        AtFlags, CWD, Mode, OFlags, StatVfs, StatVfsMountFlags, fstatvfs, linkat, makedev, open,
+        statvfs,
+    },
     io::Errno,
     process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit},
     thread::set_name,
     time::ClockId,
 };
 
-use super::Space;
-use crate::mount_table::{Mount, mounts};
+use super::{Space, StoragePool};
+use crate::mount_table::mounts;
 
 /// The monotonic clock that keeps running while the machine sleeps.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
@@ -47,21 +50,36 @@ fn mount_info() -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Returns the mount points of the btrfs file system that holds the canonical `path`, or none for
-/// other file systems. `stat` gives each subvolume its own device number, although subvolumes share
-/// their disks and space.
-pub fn subvolume_mounts(path: &Path) -> Vec<PathBuf> {
-    subvolume_mounts_in(&mount_info(), path)
+/// Identifies the storage pool of an existing path.
+pub fn storage_pool_of(path: &Path) -> io::Result<StoragePool> {
+    let path = path.canonicalize()?;
+    Ok(storage_pool_in(&mount_info(), &path, fs::metadata(&path)?.dev()))
 }
 
-pub(super) fn subvolume_mounts_in<'a>(mount_info: &'a str, path: &Path) -> Vec<PathBuf> {
-    let btrfs_device =
-        |mount: &Mount<'a>| (mount.file_system_type == "btrfs").then_some(mount.device);
-    let mut btrfs_devices: BTreeMap<_, _> =
-        mounts(mount_info).map(|mount| (mount.point.clone(), btrfs_device(&mount))).collect();
-    let own = path.ancestors().find_map(|point| btrfs_devices.get(point)).copied().flatten();
-    btrfs_devices.retain(|_, device| device.is_some() && *device == own);
-    btrfs_devices.into_keys().collect()
+/// `path` is canonical, and `device` is its device number.
+pub(super) fn storage_pool_in(mount_info: &str, path: &Path, device: u64) -> StoragePool {
+    /// The top bit of a ZFS pool's id, which sets it apart from device numbers.
+    const ZFS_TAG: u64 = 1;
+    let plain = StoragePool::of_device(device);
+    let above = mounts(mount_info).filter(|mount| path.starts_with(&mount.point));
+    let Some(mount) = above.max_by_key(|mount| mount.point.as_os_str().len()) else { return plain };
+    match mount.file_system_type {
+        "btrfs" => {
+            let numbers = mount.device.split_once(':');
+            let id = numbers.and_then(|it| Some(makedev(it.0.parse().ok()?, it.1.parse().ok()?)));
+            StoragePool { id: id.unwrap_or(device), has_snapshots: true, ..plain }
+        }
+        "zfs" | "fuse.zfs" => {
+            let name = mount.source.split(['/', '@']).next().unwrap_or_default();
+            let hash = digest(&SHA256, name.as_bytes());
+            let id = hash.as_ref()[..6].iter().fold(ZFS_TAG, |id, byte| id << 8 | u64::from(*byte));
+            StoragePool { id, has_sizes_by_directory: true, has_snapshots: true }
+        }
+        _ => {
+            let has_sizes_by_directory = mount.options.split(',').any(|it| it == "prjquota");
+            StoragePool { has_sizes_by_directory, ..plain }
+        }
+    }
 }
 
 /// The machine's physical memory.

@@ -44,9 +44,10 @@ pub fn is_bind_mount(_path: &Path) -> bool {
     false
 }
 
-/// Always empty, because macOS has no btrfs subvolumes.
-pub fn subvolume_mounts(_path: &Path) -> Vec<PathBuf> {
-    Vec::new()
+/// Identifies the storage pool of an existing path, which is its file system.
+pub fn storage_pool_of(path: &Path) -> io::Result<super::StoragePool> {
+    let device = std::os::unix::fs::MetadataExt::dev(&path.metadata()?);
+    Ok(super::StoragePool::of_device(device))
 }
 
 /// Always fails, because macOS tells the owner of a TCP socket only through private interfaces.

@@ -32,4 +32,4 @@ pub(crate) use linux_sockets::{socket_owner, unmapped_uid};
 pub use macos::*;
 #[cfg(any(not(target_os = "linux"), feature = "portable-io"))]
 pub use portable_io::*;
-pub use space::Space;
+pub use space::{Space, StoragePool};

@@ -45,14 +45,23 @@ fn a_directory_and_a_file_in_it_report_the_same_file_system() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn the_subvolumes_of_one_btrfs_belong_together() {
+fn the_subvolumes_and_datasets_of_one_pool_belong_together() {
     let table = "60 1 0:34 /root / rw,relatime shared:1 - btrfs /dev/vda3 rw\n\
                  61 60 0:34 /home /my\\040home rw,relatime - btrfs /dev/vda3 rw\n\
                  62 60 0:34 /srv /srv rw,relatime - btrfs /dev/vda3 rw\n\
-                 63 62 8:17 / /srv rw,relatime - ext4 /dev/sdb1 rw\n\
-                 64 60 0:51 / /mnt rw,relatime - btrfs /dev/sdc rw\n";
-    let mounts = |path: &str| linux::subvolume_mounts_in(table, path.as_ref());
-    assert_eq!(mounts("/my home/backup"), ["/", "/my home"].map(std::path::Path::new));
-    assert_eq!(mounts("/mnt/backup"), [std::path::Path::new("/mnt")]);
-    assert!(mounts("/srv/backup").is_empty());
+                 63 62 8:17 / /srv rw,relatime - xfs /dev/sdb1 rw,inode64,prjquota\n\
+                 64 60 0:51 / /mnt rw,relatime - btrfs /dev/sdc rw\n\
+                 65 60 0:52 / /tank rw - zfs tank rw,xattr\n\
+                 66 65 0:53 / /tank/a rw - zfs tank/data/a rw,xattr\n\
+                 67 65 0:54 / /tank/b rw - zfs tank2/b rw,xattr\n";
+    let pool = |path: &str, device| linux::storage_pool_in(table, path.as_ref(), device);
+    assert_eq!(pool("/my home/backup", 1), pool("/var/subvolume", 2));
+    assert_eq!(pool("/tank/a/dulse", 3), pool("/tank/backup", 4));
+    let paths = ["/data", "/srv/backup", "/mnt", "/tank/a", "/tank/b"];
+    assert_eq!(std::collections::BTreeSet::from(paths.map(|it| pool(it, 5).id)).len(), 5);
+    assert_eq!(paths.map(|it| pool(it, 5).has_snapshots), [true, false, true, true, true]);
+    assert_eq!(
+        paths.map(|it| pool(it, 5).has_sizes_by_directory),
+        [false, true, false, true, true]
+    );
 }

@@ -86,7 +86,7 @@ pub struct ServerFacts {
     /// Whether a master in the same process keeps its files in one of the server's data
     /// directories.
     pub is_beside_master: bool,
-    /// The device number of each data directory.
+    /// The id of each data directory's storage pool, which is usually its device number.
     pub file_systems: Vec<u64>,
     /// The boot id of the running kernel, within which the device numbers in `file_systems` are
     /// unique.

@@ -314,4 +314,9 @@ finding_codes! {
     // S3 addressing
     S3HostDoubtful = "S3_HOST_DOUBTFUL", Notice,
         "Add the endpoint's host name to `--s3-domain`";
+    // File systems
+    QuotaReached = "QUOTA_REACHED", AtRisk,
+        "Raise the file system's quota, or free space within it";
+    SpaceRetained = "SPACE_RETAINED", Notice,
+        "Remove the file system's snapshots. Deleting files frees nothing while a snapshot has them";
 }

@@ -132,6 +132,8 @@ const LEFT_TO_THE_TYPE: &[FindingCode] = &[
     UndeleteGap,
     WrongCookies,
     S3HostDoubtful,
+    QuotaReached,
+    SpaceRetained,
 ];
 
 /// Directories with hostile names.

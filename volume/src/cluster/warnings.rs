@@ -9,7 +9,10 @@ use dulse_shared::{
     wire::{FindingCode, Warning},
 };
 
-use crate::store::{ReportTable, Store, WornDisks};
+use crate::{
+    disk::VacuumYield,
+    store::{ReportTable, Store, WornDisks},
+};
 
 /// The clock difference from a master above which the server warns. It is well below the one minute
 /// at which the deletion of expired data stops.
@@ -40,6 +43,20 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
                  uploads: move the directory to a file system that reports its free space"
             );
             warn(FindingCode::SizeUnknown, sentence);
+        }
+        if dir.space().refuses_writes() {
+            let sentence = format!(
+                "the file system of {path} refuses writes although it reports free space, so it gets no \
+                 uploads: raise its quota, or free space within that"
+            );
+            warn(FindingCode::QuotaReached, sentence);
+        }
+        if dir.space().vacuum_yield() == VacuumYield::Retained {
+            let sentence = format!(
+                "the last vacuum freed no space in {path}, so automatic vacuums pause there while space \
+                 is short: remove the snapshots of its file system"
+            );
+            warn(FindingCode::SpaceRetained, sentence);
         }
         let left = dir.free_files();
         if left < FEW_FILES {

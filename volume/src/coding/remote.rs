@@ -107,9 +107,16 @@ impl RemoteShards {
 pub(super) async fn read_local(file: Arc<ShardFile>, pages: Range<u64>) -> io::Result<Bytes> {
     let first = pages.start;
     let reader = file.clone();
-    let bytes = match file.read_cached(pages.clone())? {
-        Some(bytes) => bytes,
-        None => on_blocking_pool(move || reader.read(pages)).await?,
+    let read = file.queued_read(&pages);
+    let may_try = file.queue.as_ref().is_none_or(|queue| queue.may_try_inline(read));
+    let cached = if may_try { file.read_cached(pages.clone())? } else { None };
+    let bytes = match (cached, file.queue.clone()) {
+        (Some(bytes), queue) => {
+            queue.inspect(|queue| queue.note_cached(read));
+            bytes
+        }
+        (None, Some(queue)) => queue.run(read, move || reader.read(pages)).await?,
+        (None, None) => on_blocking_pool(move || reader.read(pages)).await?,
     };
     file.verify(first, &bytes);
     Ok(bytes.into())

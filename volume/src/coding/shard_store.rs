@@ -216,7 +216,10 @@ fn open_entry(dir: &DataDir, name: &str) -> Option<ShardFile> {
     let opened = dir.files().open(&path, OpenMode::Read).and_then(|file| ShardFile::open(file, id));
     let ours = dir.identity().cluster;
     let error = match opened {
-        Ok(file) if ours == Some(file.trailer.descriptor.cluster) => return Some(file),
+        Ok(mut file) if ours == Some(file.trailer.descriptor.cluster) => {
+            file.queue = Some(dir.reads.clone());
+            return Some(file);
+        }
         Ok(file) => format!("it belongs to cluster {}", file.trailer.descriptor.cluster),
         Err(error) => error.to_string(),
     };
@@ -286,7 +289,8 @@ impl NewShard {
     pub(crate) fn install(self) -> io::Result<()> {
         let StagedShard { store, dir, id } = &self.staging;
         self.file.sync_data()?;
-        let new = ShardFile::open(self.file.clone(), *id)?;
+        let mut new = ShardFile::open(self.file.clone(), *id)?;
+        new.queue = Some(dir.reads.clone());
         if new.verify_all(&mut |_| {})? != new.trailer.lost_pages {
             return Err(io::Error::other("the new shard does not verify: check the disk"));
         }

@@ -8,26 +8,45 @@
 use std::{
     collections::BTreeMap,
     io,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
 
+use dulse_shared::{clock::BootTime, platform::StoragePool};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{file::Capacity, trash::TrashLedger};
+use super::{
+    file::Capacity,
+    releases::{Level, PurgeCredit, VacuumWatch, VacuumYield},
+    trash::TrashLedger,
+};
 
-/// The file systems that have open data directories, by device number.
+/// The file systems that have open data directories, by the id of their pool.
 #[derive(Debug, Default)]
-pub(crate) struct FileSystems(Mutex<BTreeMap<u64, Weak<FileSystemSpace>>>);
+pub(crate) struct FileSystems(Mutex<BTreeMap<Key, Weak<FileSystemSpace>>>);
+
+/// A pool's id, and the directory if that has a size of its own.
+type Key = (u64, Option<PathBuf>);
 
 impl FileSystems {
     pub(crate) const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    pub(super) fn of_device(&self, device: u64) -> Arc<FileSystemSpace> {
+    /// The accounting that all directories of a pool share.
+    pub(super) fn of_pool(&self, pool: StoragePool) -> Arc<FileSystemSpace> {
+        self.get((pool.id, None))
+    }
+
+    /// The accounting that the measurements of `dir` belong to.
+    pub(super) fn of_dir(&self, pool: StoragePool, dir: &Path) -> Arc<FileSystemSpace> {
+        self.get((pool.id, pool.has_sizes_by_directory.then(|| dir.to_owned())))
+    }
+
+    fn get(&self, key: Key) -> Arc<FileSystemSpace> {
         let mut known = self.0.lock();
-        let space = known.get(&device).and_then(Weak::upgrade).unwrap_or_default();
-        known.insert(device, Arc::downgrade(&space));
+        let space = known.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+        known.insert(key, Arc::downgrade(&space));
         space
     }
 }
@@ -43,6 +62,8 @@ pub(super) struct FileSystemSpace {
     pub(super) purging: Mutex<()>,
     /// Serializes vacuums, because the reserve has space for only one.
     pub(super) vacuuming: Mutex<()>,
+    /// The last vacuum, until it is known to have freed space.
+    last_vacuum: Mutex<Option<VacuumWatch>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +77,10 @@ pub(super) struct SpaceCounters {
     pub(super) spool_bytes: u64,
     /// The bytes of trash that may be purged on demand.
     pub(super) trash_bytes: u64,
+    pub(super) vacuum_yield: VacuumYield,
+    credit: PurgeCredit,
+    /// The bytes written before the last measurement began, less those purged before it ended.
+    net_written_bytes: i128,
 }
 
 impl SpaceCounters {
@@ -64,9 +89,18 @@ impl SpaceCounters {
         self.measured.free_bytes.saturating_sub(self.taken_bytes)
     }
 
+    pub(super) fn level(&self) -> Level {
+        Level::from(self.measured.free_bytes) + self.net_written_bytes
+    }
+
+    /// The measured free bytes, and those of purged trash that the file system has yet to report.
+    fn expected_free_bytes(&self) -> u64 {
+        self.measured.free_bytes.saturating_add(self.credit.bytes())
+    }
+
     /// Free space plus trash, minus claims.
     pub(super) fn available_bytes(&self) -> u64 {
-        let obtainable = self.measured.free_bytes.saturating_add(self.trash_bytes);
+        let obtainable = self.expected_free_bytes().saturating_add(self.trash_bytes);
         obtainable.saturating_sub(self.taken_bytes).saturating_sub(self.claimed_bytes)
     }
 
@@ -74,7 +108,7 @@ impl SpaceCounters {
     /// space.
     pub(super) fn trash_to_purge_for(&self, bytes: u64) -> u64 {
         let wanted = bytes.saturating_add(self.taken_bytes).saturating_add(self.claimed_bytes);
-        wanted.saturating_sub(self.measured.free_bytes).min(self.trash_bytes)
+        wanted.saturating_sub(self.expected_free_bytes()).min(self.trash_bytes)
     }
 }
 
@@ -97,11 +131,33 @@ impl FileSystemSpace {
         if capacity.device == device {
             let trashes = self.trashes();
             let mut counts = self.counts();
+            let level = counts.level();
+            let purged_bytes: u64 = trashes.iter().map(|trash| trash.take_purged_bytes()).sum();
             counts.measured = capacity;
+            counts.net_written_bytes += i128::from(before) - i128::from(purged_bytes);
+            let new_level = counts.level();
+            counts.credit.update(level, purged_bytes, new_level);
             counts.taken_bytes = counts.taken_bytes.saturating_sub(before);
             counts.trash_bytes = purgeable_bytes(&trashes);
         }
         Ok(capacity)
+    }
+
+    pub(super) fn watch_vacuum(&self, watch: VacuumWatch) {
+        let mut last_vacuum = self.last_vacuum.lock();
+        *last_vacuum = Some(watch);
+        self.counts().vacuum_yield = VacuumYield::Awaited;
+    }
+
+    /// Judges the space that removed files should have freed by `now`.
+    pub(super) fn tick(&self, now: BootTime) {
+        let mut last_vacuum = self.last_vacuum.lock();
+        let mut counts = self.counts();
+        counts.credit.tick(now);
+        if let Some(watch) = &mut *last_vacuum {
+            counts.vacuum_yield = watch.judge(counts.level(), now);
+        }
+        last_vacuum.take_if(|_| counts.vacuum_yield == VacuumYield::Freed);
     }
 
     /// Updates the total of the directories' purgeable trash.

@@ -28,7 +28,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::{
-    BadSectors, SectorDisk, VolumeName,
+    BadSectors, ReadQueue, SectorDisk, VolumeName,
     client_use::ClientUse,
     dirty::DirtyVolumes,
     file::{Disk, Lock, durable_replace, read_small_file},
@@ -115,6 +115,7 @@ pub struct DataDir {
     files: Arc<dyn Disk>,
     pub(crate) bad_sectors: Arc<BadSectors>,
     pub(crate) clients: ClientUse,
+    pub(crate) reads: Arc<ReadQueue>,
     path: PathBuf,
     disk: DiskType,
     /// The contents of the identity file. Heartbeats read them, so this lock is never held during
@@ -161,6 +162,7 @@ impl DataDir {
             failing_since: Mutex::default(),
             failure: OnceLock::new(),
             clients: ClientUse::default(),
+            reads: Arc::default(),
             mean_sync: AtomicU64::default(),
             dirty: Arc::default(),
             lock: Mutex::new(lock),
@@ -200,6 +202,11 @@ impl DataDir {
     /// The device number of the directory's file system; 0 if the directory could not be opened.
     pub fn device(&self) -> u64 {
         self.space.device()
+    }
+
+    /// Identifies the disks that hold the directory. Subvolumes and datasets of one pool share it.
+    pub(crate) fn pool_id(&self) -> u64 {
+        self.space.pool_id()
     }
 
     /// The server and the cluster that own the directory.
@@ -286,6 +293,9 @@ impl DataDir {
             return;
         }
         let found = self.check_mount();
+        if found.is_ok() {
+            self.space.tick(clock.boot());
+        }
         let mut since = self.failing_since.lock();
         let path = self.path.display();
         let Err(reason) = found else {
@@ -374,6 +384,7 @@ impl DataDir {
     pub fn is_low(&self) -> bool {
         !self.space.admits(Work::Placement, 0)
             || self.space.has_unknown_size()
+            || self.space.refuses_writes()
             || self.failure().is_some()
     }
 

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_shared::disk::parent;
+use dulse_shared::{disk::parent, platform::StoragePool};
 
 use super::{FileStamp, Stub};
 
@@ -34,9 +34,9 @@ pub trait VolumeFile: Send + Sync + Debug {
     /// Reads up to `buffer.len()` bytes at `offset`; fewer at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Like [`VolumeFile::read_at`], for a client that waits: an error of the disk is returned at
-    /// once, without a search for bad sectors.
-    fn read_without_search(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    /// Like [`VolumeFile::read_at`], for a client that waits: the disk's first error is returned,
+    /// without a search for bad sectors. A second call reads no sectors but the wanted ones.
+    fn read_once(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.read_at(buffer, offset)
     }
 
@@ -243,6 +243,11 @@ pub trait Disk: Send + Sync + Debug {
     /// The capacity of the file system that holds `dir`.
     fn room(&self, dir: &Path) -> io::Result<Capacity>;
 
+    /// The storage pool that holds `dir`.
+    fn pool(&self, dir: &Path) -> io::Result<StoragePool> {
+        Ok(StoragePool::of_device(self.room(dir)?.device))
+    }
+
     /// A file's modification time in seconds since 1970; 0 if it is unknown.
     fn modified_at_secs(&self, path: &Path) -> u64;
 }
@@ -279,13 +284,13 @@ pub(crate) fn read_until_error(
     fill_with(|buffer, offset| file.read_at(buffer, offset), buffer, offset)
 }
 
-/// Like [`read_exact_at`], through [`VolumeFile::read_without_search`].
-pub(crate) fn read_exact_without_search(
+/// Like [`read_exact_at`], through [`VolumeFile::read_once`].
+pub(crate) fn read_exact_once(
     file: &dyn VolumeFile,
     buffer: &mut [u8],
     offset: u64,
 ) -> io::Result<()> {
-    fill_with(|buffer, offset| file.read_without_search(buffer, offset), buffer, offset).1
+    fill_with(|buffer, offset| file.read_once(buffer, offset), buffer, offset).1
 }
 
 /// Repeats `read` until `buffer` is full or an error occurs. Also returns the bytes read until then.

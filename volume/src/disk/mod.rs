@@ -3,6 +3,7 @@
 //! - `file`: the [`Disk`] and [`VolumeFile`] traits. `real` and [`simulated`] implement them.
 //! - `bad_sectors`: tells a worn disk's errors from others. `zero_filled`: reads past them.
 //! - `direct_writer`: long writes past the page cache. `platform`: what only Linux offers.
+//! - `read_queue`: the clients' reads that wait for the disk.
 //! - `data_dir`, `identity`, `open_dirs`, `names`: directories, their identity, and the names in them.
 //! - `mount_guard`, `presence`: whether paths still name the open directories and files.
 //!   `probe_schedule`: which are checked when.
@@ -28,7 +29,9 @@ mod open_dirs;
 mod platform;
 pub(crate) mod presence;
 mod probe_schedule;
+mod read_queue;
 mod real;
+mod releases;
 pub(crate) mod seaweedfs_shards;
 mod set_aside;
 mod shard_file;
@@ -55,7 +58,7 @@ pub use file::{
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
     write_file,
 };
-pub(crate) use file::{begin_reading_only, read_exact_without_search, read_until_error};
+pub(crate) use file::{begin_reading_only, read_exact_once, read_until_error};
 pub use identity::Identity;
 pub(crate) use json_file::JsonFile;
 pub use mount_guard::MountGuard;
@@ -64,7 +67,10 @@ pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs, share_a_server};
 pub use presence::FileStamp;
 pub(crate) use probe_schedule::ProbeSchedule;
+pub use read_queue::ReadQueue;
+pub(crate) use read_queue::{MAX_WINDOW_BYTES, QueuedRead};
 pub use real::{RealDisk, RealFile};
+pub(crate) use releases::VacuumYield;
 pub(crate) use set_aside::{Entry as SetAsideEntry, SetAside};
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
 pub(crate) use space::{Claim, DirSpace, NoSpace, SpaceShortage, SpoolClaim};

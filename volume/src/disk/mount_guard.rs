@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::disk::PinnedPath;
+use dulse_shared::{disk::PinnedPath, platform::StoragePool};
 use parking_lot::RwLock;
 
 use super::{
@@ -99,6 +99,10 @@ impl Disk for MountGuard {
 
     fn room(&self, dir: &Path) -> io::Result<Capacity> {
         RealDisk.room(dir)
+    }
+
+    fn pool(&self, dir: &Path) -> io::Result<StoragePool> {
+        RealDisk.pool(dir)
     }
 
     fn modified_at_secs(&self, path: &Path) -> u64 {

@@ -15,7 +15,7 @@ use std::{
 
 use dulse_shared::{
     disk::{DirLock, create_dir, fsync_dir, lock_dir, parent},
-    platform::{evict, space_at},
+    platform::{StoragePool, evict, space_at, storage_pool_of},
     protocol::disk_progress::DiskProgress,
 };
 use rustix::io::pwritev;
@@ -96,6 +96,10 @@ impl Disk for RealDisk {
             device: fs::metadata(dir)?.dev(),
             is_read_only: space.is_read_only,
         })
+    }
+
+    fn pool(&self, dir: &Path) -> io::Result<StoragePool> {
+        storage_pool_of(dir)
     }
 
     fn modified_at_secs(&self, path: &Path) -> u64 {

@@ -9,7 +9,9 @@ use std::{
 use dulse_shared::wire::{ShardId, ShardReport};
 
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, VolumeFile, begin_reading_only, read_exact_at},
+    disk::{
+        CACHED_AS_ONE_BYTES, QueuedRead, ReadQueue, VolumeFile, begin_reading_only, read_exact_at,
+    },
     erasure::{PAGE_BYTES, ShardChecksum, Trailer, corrupt_pages, mark_lost},
 };
 
@@ -61,6 +63,8 @@ pub(crate) struct ShardFile {
     /// The first page that was found corrupt, not counting those that the trailer already lists as
     /// lost.
     corrupt_page: OnceLock<u64>,
+    /// The read queue of the shard's disk, if a server has the shard.
+    pub(crate) queue: Option<Arc<ReadQueue>>,
 }
 
 impl ShardFile {
@@ -77,7 +81,14 @@ impl ShardFile {
         if pages_end != descriptor.shard_pages() * PAGE {
             return Err(io::Error::other("the shard's length does not match its descriptor"));
         }
-        Ok(Self { id, trailer, size_bytes: file.len()?, file, corrupt_page: OnceLock::new() })
+        Ok(Self {
+            id,
+            trailer,
+            size_bytes: file.len()?,
+            file,
+            corrupt_page: OnceLock::new(),
+            queue: None,
+        })
     }
 
     /// The underlying file, with its page checksums and trailer.
@@ -106,6 +117,11 @@ impl ShardFile {
         trailer.lost_pages.extend(self.corrupt_page.get());
         trailer.lost_pages.sort_unstable();
         trailer
+    }
+
+    pub(crate) fn queued_read(&self, pages: &Range<u64>) -> QueuedRead {
+        let bytes = pages.end.saturating_sub(pages.start).saturating_mul(PAGE);
+        QueuedRead::new(&self.file, pages.start, 0, bytes)
     }
 
     /// Reads pages without verifying them. `None` if they are not all in the page cache.

@@ -92,6 +92,18 @@ impl SimulatedDisk {
         state.capacity = state.used_bytes() + bytes;
     }
 
+    /// Sets whether the free space omits what removed files have freed. ZFS does so until it has synced
+    /// a transaction group and processed its delete queue.
+    pub fn delay_frees(&self, is_delayed: bool) {
+        self.0.lock().unreported_bytes = is_delayed.then_some(0);
+    }
+
+    /// Makes a file that ends inside a bad sector unable to grow, as on ext4 with a recent kernel,
+    /// which clears the rest of the last block first.
+    pub fn read_last_sector_before_growth(&self) {
+        self.0.lock().reads_last_sector = true;
+    }
+
     /// Sets the device number and the read-only flag that the file system reports.
     pub fn mount(&self, device: u64, is_read_only: bool) {
         self.0.lock().mounted = (device, is_read_only);
@@ -205,11 +217,11 @@ impl Disk for SimulatedDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.lock().rename(from, to)
+        self.0.lock().freeing(|state| state.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.lock().remove(path)
+        self.0.lock().freeing(|state| state.remove(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -249,7 +261,8 @@ impl Disk for SimulatedDisk {
 
     fn room(&self, _dir: &Path) -> io::Result<Capacity> {
         let state = self.0.lock();
-        let free_bytes = state.capacity.saturating_sub(state.used_bytes());
+        let used_bytes = state.used_bytes() + state.unreported_bytes.unwrap_or(0);
+        let free_bytes = state.capacity.saturating_sub(used_bytes);
         let (device, is_read_only) = state.mounted;
         let total_bytes = state.capacity;
         let free_files = u64::MAX;

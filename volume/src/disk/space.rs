@@ -5,6 +5,7 @@
 //! the trash that it needs before it writes; a refusal purges nothing. All methods that admit or
 //! count may block on the disk.
 
+mod quota;
 mod spool;
 #[cfg(test)]
 mod tests;
@@ -12,20 +13,25 @@ mod tests;
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
-use dulse_shared::capacity::Work;
+use dulse_shared::{capacity::Work, clock::BootTime, platform::StoragePool};
 use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use self::spool::{SpaceShortage, SpoolClaim};
 use super::{
     capacity::{FileSystemSpace, FileSystems, SpaceCounters},
-    file::{Capacity, Disk},
+    file::{Capacity, Disk, VolumeFile},
+    releases::{Level, VacuumWatch, VacuumYield},
     trash::{Trash, TrashLedger, purge_oldest},
 };
 use crate::config::MinFreeSpace;
+
+/// The size of a vacuum's output below which its yield is not watched, because other writes to the
+/// disk would hide it.
+const WATCHED_FROM_BYTES: u64 = 1 << 20;
 
 /// A data directory's view of its file system's space.
 #[derive(Debug)]
@@ -33,9 +39,13 @@ pub(crate) struct DirSpace {
     files: Arc<dyn Disk>,
     path: PathBuf,
     device: u64,
+    pool: StoragePool,
     reserve: MinFreeSpace,
     file_system: Arc<FileSystemSpace>,
+    /// The same as `file_system`, unless the directory has a size of its own.
+    whole_pool: Arc<FileSystemSpace>,
     trash: Arc<TrashLedger>,
+    refusal: Mutex<Option<quota::Refusal>>,
 }
 
 /// The error for work that needs more disk space than is available.
@@ -65,8 +75,11 @@ impl DirSpace {
         file_systems: &FileSystems,
     ) -> io::Result<Self> {
         let device = files.room(path)?.device;
-        let file_system = file_systems.of_device(device);
-        let space = Self { device, file_system, ..Self::unusable(files, path, reserve) };
+        let pool = files.pool(path)?;
+        let file_system = file_systems.of_dir(pool, path);
+        let whole_pool = file_systems.of_pool(pool);
+        let space =
+            Self { device, pool, file_system, whole_pool, ..Self::unusable(files, path, reserve) };
         space.file_system.add_trash(&space.trash);
         space.trash.recount();
         space.measure()?;
@@ -78,11 +91,23 @@ impl DirSpace {
         let trash = Arc::new(TrashLedger::new(Trash::of(files.clone(), path)));
         let files = files.clone();
         let path = path.to_owned();
-        Self { files, path, device: 0, reserve, file_system: Arc::default(), trash }
+        let pool = StoragePool::of_device(0);
+        let (file_system, whole_pool, refusal) = Default::default();
+        Self { files, path, device: 0, pool, reserve, file_system, whole_pool, trash, refusal }
     }
 
     pub(super) fn device(&self) -> u64 {
         self.device
+    }
+
+    pub(super) fn pool_id(&self) -> u64 {
+        self.pool.id
+    }
+
+    /// Does what is due after a periodic measurement. Blocks.
+    pub(super) fn tick(&self, now: BootTime) {
+        self.file_system.tick(now);
+        self.test_refusal(now);
     }
 
     pub(super) fn counts(&self) -> SpaceCounters {
@@ -161,10 +186,31 @@ impl DirSpace {
         self.claim_leaving(bytes, self.rewrite_must_leave())
     }
 
-    /// Takes the lock that allows one vacuum per file system. `None` if another vacuum holds it for
+    /// Takes the lock that allows one vacuum per storage pool. `None` if another vacuum holds it for
     /// longer than `limit`.
     pub(crate) fn vacuum_turn(&self, limit: Duration) -> Option<MutexGuard<'_, ()>> {
-        self.file_system.vacuuming.try_lock_for(limit)
+        self.whole_pool.vacuuming.try_lock_for(limit)
+    }
+
+    /// The level of the free space, which [`Self::watch_vacuum`] needs from before the vacuum.
+    pub(crate) fn level(&self) -> Level {
+        self.counts().level()
+    }
+
+    /// Begins to watch whether a snapshot keeps the file that a vacuum has replaced.
+    pub(crate) fn watch_vacuum(
+        &self,
+        before: Level,
+        written_bytes: u64,
+        old: Weak<dyn VolumeFile>,
+    ) {
+        if self.pool.has_snapshots && written_bytes >= WATCHED_FROM_BYTES {
+            self.file_system.watch_vacuum(VacuumWatch::new(before, written_bytes, old));
+        }
+    }
+
+    pub(crate) fn vacuum_yield(&self) -> VacuumYield {
+        self.counts().vacuum_yield
     }
 
     pub(crate) fn trash(&self) -> &TrashLedger {

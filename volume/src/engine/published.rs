@@ -17,7 +17,7 @@ use super::{
     verified::Place,
 };
 use crate::{
-    disk::VolumeFile,
+    disk::{ReadQueue, VolumeFile},
     format::{Offset, RowSize, Superblock},
 };
 
@@ -67,9 +67,29 @@ pub struct Located {
     pub size: RowSize,
     /// Whether dulse wrote the record, so that its padding holds checksums.
     pub is_own: bool,
-    /// Whether a read returns an error of the disk without a search for bad sectors, so that
-    /// another replica can serve the client at once.
-    pub fails_fast: bool,
+    pub policy: ReadPolicy,
+}
+
+/// How a record is read from async code. The default suits the server's own reads.
+#[derive(Clone, Debug, Default)]
+pub struct ReadPolicy {
+    /// The queue in which a read waits if it is not cached.
+    pub(crate) queue: Option<Arc<ReadQueue>>,
+    pub(crate) on_error: OnReadError,
+    /// Whether all of the record's data will probably be read.
+    pub(crate) is_whole: bool,
+}
+
+/// What a read does after an error of the disk. Each failure can take seconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum OnReadError {
+    /// It searches for the bad sectors.
+    #[default]
+    Search,
+    /// It is tried once more, in case the bad sector only lies nearby.
+    Retry,
+    /// It fails, because another replica can serve the client.
+    Fail,
 }
 
 /// Consecutive map entries, in key order.
@@ -192,7 +212,7 @@ impl Published {
         let dat = self.dat.clone();
         let revision = self.revision;
         let is_own = offset >= self.own_from;
-        Located { dat, revision, offset, size, is_own, fails_fast: false }
+        Located { dat, revision, offset, size, is_own, policy: ReadPolicy::default() }
     }
 
     /// Drops the uncommitted version of `key` if it precedes the commit index `end`.

@@ -214,7 +214,7 @@ impl StagedFiles {
                 offset,
                 size,
                 is_own,
-                fails_fast: false,
+                policy: Default::default(),
             };
             let version = files.superblock.version;
             self.corrupt.entry(key).or_insert(CorruptRecord { place, version, is_lost: false });

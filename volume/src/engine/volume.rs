@@ -20,7 +20,8 @@ use dulse_shared::{
 };
 use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 
-pub use super::published::{Located, Published};
+pub(crate) use super::published::OnReadError;
+pub use super::published::{Located, Published, ReadPolicy};
 use super::{
     base::conversion_of,
     clock_trust::ClockTrust,
@@ -366,7 +367,7 @@ pub(crate) fn report_in(volume: &Volume, surroundings: Surroundings) -> VolumeRe
         placement: config.placement,
         ttl: volume.ttl(),
         disk: volume.dir.disk().clone(),
-        device: volume.dir.device(),
+        device: volume.dir.pool_id(),
         epoch: config.epoch,
         size_bytes: size_bytes.max(*volume.arrived_bytes.read()),
         live_needles: counters.live_needles,

@@ -31,6 +31,7 @@ use tokio::{
 
 use super::{
     error::require_current,
+    manifest,
     needle_path::{self, NeedlePath},
     read_retry::await_failover,
     state::PublicPort,
@@ -352,7 +353,8 @@ fn has_found(response: &Response) -> bool {
     matches!(response.status().as_u16(), 200..300 | 304 | 412 | 416)
 }
 
-/// Serves a needle that is corrupt here from another replica.
+/// Serves a needle that is corrupt or unreadable here from another replica. If none responds, this one
+/// is read again, and then does not give up at its first error.
 pub(super) async fn read_around_corruption(
     state: &PublicPort,
     request: &Parts,
@@ -364,8 +366,15 @@ pub(super) async fn read_around_corruption(
         return None;
     }
     let others = store.neighbours().others(&volume).0;
-    let (_, response) = ask_others(state, request, others.into_iter().map(neighbour_ports)).await?;
-    Some(response)
+    match ask_others(state, request, others.into_iter().map(neighbour_ports)).await {
+        Some((_, response)) => Some(response),
+        None if volume.config().is_shared() => {
+            let (mut again, _) = forwarded(request, Body::empty()).into_parts();
+            again.extensions = request.extensions.clone();
+            manifest::ask(state.clone(), again).await.ok().filter(has_found)
+        }
+        None => None,
+    }
 }
 
 /// Serves a needle from another replica while this replica may not serve it, for example during its

@@ -21,7 +21,27 @@ pub enum Holding {
     None,
 }
 
+/// The number of waiting reads by which another disk must be less busy, to be worth a miss in the page
+/// cache.
+const BACKLOG_STEP: usize = 4;
+
+/// How unsuited a replica's disk is for another read. The lowest is preferred.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct ReadLoad {
+    has_read_errors: bool,
+    backlog: usize,
+}
+
 impl PublicPort {
+    pub fn read_load(&self, id: VolumeId) -> ReadLoad {
+        let Some(volume) = self.settings.store.volume(id) else { return ReadLoad::default() };
+        let dir = volume.dir();
+        ReadLoad {
+            has_read_errors: dir.bad_sectors.has_any(),
+            backlog: dir.reads.pending() / BACKLOG_STEP,
+        }
+    }
+
     /// Parses the volume id from the path of a needle request. `None` if the path names no needle.
     pub fn volume_in(path: &str) -> Option<VolumeId> {
         let path = needle_path::decode(path).ok()?;

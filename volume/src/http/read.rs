@@ -3,7 +3,10 @@
 //! A small needle is verified before its first byte is sent. The response for a corrupt large one
 //! continues from another replica, or breaks off. HEAD always reports the uncompressed length.
 
-use axum::{http::request::Parts, response::Response};
+use axum::{
+    http::{Method, header, request::Parts},
+    response::Response,
+};
 use dulse_image::Transform;
 use dulse_shared::{
     net::gateway::Caller,
@@ -14,7 +17,7 @@ use super::{
     charset,
     content_headers::{self, etag},
     error::{read_problem, require_current, volume_not_here},
-    forward::read_from_other_replica,
+    forward::{forward_count, read_from_other_replica},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
@@ -27,7 +30,7 @@ use super::{
 };
 use crate::io::{
     large_needle::LargeNeedle,
-    reader::{Found, ReadError, find_needle},
+    reader::{Found, ReadError, ReadOptions, find_needle},
 };
 
 /// Serves the needle that the path names.
@@ -43,7 +46,12 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
     let key = path.fid.key;
     let cookie = path.fid.cookie;
-    let mut found = find_needle(&volume, key, cookie, false).await;
+    let options = ReadOptions {
+        is_confirmed: false,
+        is_whole: is_whole_read(request),
+        fails_over: forward_count(request) == 0 && volume.config().is_shared(),
+    };
+    let mut found = find_needle(&volume, key, cookie, options).await;
     // Rare branches are boxed, so that they do not enlarge the future of every read.
     let mut reaches_others = true;
     if matches!(found, Err(ReadError::NoLease(_))) {
@@ -52,7 +60,8 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         }
         let is_confirmed = Box::pin(state.settings.links.confirm(&volume)).await;
         if is_confirmed == Some(true) {
-            found = Box::pin(find_needle(&volume, key, cookie, true)).await;
+            let options = ReadOptions { is_confirmed: true, ..options };
+            found = Box::pin(find_needle(&volume, key, cookie, options)).await;
         }
         reaches_others = is_confirmed.is_some();
     }
@@ -78,6 +87,11 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         charset::add_utf8(response.headers_mut());
     }
     Ok(response)
+}
+
+fn is_whole_read(request: &Parts) -> bool {
+    let may_shorten = [header::RANGE, header::IF_NONE_MATCH, header::IF_MODIFIED_SINCE];
+    request.method == Method::GET && !may_shorten.iter().any(|it| request.headers.contains_key(it))
 }
 
 /// Serves a needle that the caller may read. If `wants_raw_manifest` is set, a chunk manifest is served as

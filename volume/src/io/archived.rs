@@ -63,7 +63,7 @@ impl ArchivedVolume {
             offset: offset.as_bytes(),
             size,
             is_own: offset.as_bytes() >= self.own_from,
-            fails_fast: false,
+            policy: Default::default(),
         };
         read_located(self, key, cookie, located).await
     }

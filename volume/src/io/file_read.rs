@@ -1,17 +1,22 @@
 //! Reads a volume file from a runtime thread without ever blocking on the disk.
 //!
-//! Cached bytes are read inline, because a handover to the blocking pool costs more than the copy.
-//! Nothing is verified here.
+//! Cached bytes are read inline, because a handover to the blocking pool costs more than the copy. A
+//! client's other reads wait in their disk's [`ReadQueue`]. Nothing is verified here.
 
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use tokio::{runtime::Handle, task::JoinHandle};
+use dulse_shared::memory::Pool;
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{read_buffer::ReadBuffer, response_memory::ResponseMemory};
 use crate::{
-    disk::{VolumeFile, read_exact_at, read_exact_without_search},
-    engine::volume::Located,
+    disk::{
+        MAX_WINDOW_BYTES, QueuedRead, ReadQueue, VolumeFile, begin_reading_only, read_exact_at,
+        read_exact_once,
+    },
+    engine::volume::{Located, OnReadError},
     erasure::{BaseReader, Descriptor},
 };
 
@@ -22,9 +27,18 @@ pub(crate) struct FileRead {
     offset: u64,
     held: ResponseMemory,
     buffer: ReadBuffer,
-    /// The number of bytes from `offset` to prefetch if the read goes to the disk.
-    prefetch_bytes: u64,
-    fails_fast: bool,
+    queue: Option<(Arc<ReadQueue>, QueuedRead)>,
+    on_error: OnReadError,
+    prefetch: Prefetch,
+}
+
+/// What a read brings into the page cache if it goes to the disk, in bytes from its offset.
+#[derive(Clone, Copy)]
+enum Prefetch {
+    None,
+    Hint(u64),
+    /// The read waits for all of them, and holds their permits meanwhile.
+    Window(u64),
 }
 
 pub(crate) enum Cached {
@@ -41,26 +55,54 @@ impl FileRead {
         len: usize,
     ) -> Self {
         let buffer = ReadBuffer::new(len);
-        Self { file, offset, held, buffer, prefetch_bytes: 0, fails_fast: false }
+        let on_error = OnReadError::default();
+        Self { file, offset, held, buffer, queue: None, on_error, prefetch: Prefetch::None }
     }
 
-    /// Like [`FileRead::new`], in the file of a located record.
+    /// Like [`FileRead::new`], within a located record.
     pub(crate) fn of(located: &Located, offset: u64, held: ResponseMemory, len: usize) -> Self {
-        Self { fails_fast: located.fails_fast, ..Self::new(located.dat.clone(), offset, held, len) }
+        let Located { dat, offset: record, policy, .. } = located;
+        let read = QueuedRead::new(dat, *record, offset - record, len as u64);
+        let queue = policy.queue.clone().map(|queue| (queue, read));
+        Self { queue, on_error: policy.on_error, ..Self::new(dat.clone(), offset, held, len) }
     }
 
-    /// Makes the read prefetch `bytes` bytes from its offset if it goes to the disk.
-    pub(crate) fn prefetching(self, bytes: u64) -> Self {
-        Self { prefetch_bytes: bytes, ..self }
+    /// Makes the read hint at `bytes` from its offset if it goes to the disk.
+    pub(crate) fn hinting(self, bytes: u64) -> Self {
+        Self { prefetch: Prefetch::Hint(bytes), ..self }
+    }
+
+    /// Tells the read that its client wants `bytes` from its offset. A slow disk then reads a window of
+    /// them at once, instead of seeking between the pieces of several downloads.
+    pub(crate) fn followed_by(mut self, bytes: u64) -> Self {
+        // The page cache must keep the window until its client has taken it.
+        let bytes = bytes.min(MAX_WINDOW_BYTES).min(Pool::Responses.bytes() / 4);
+        if let Some((queue, read)) = &mut self.queue
+            && bytes > self.buffer.as_ref().len() as u64
+            && queue.is_slow()
+        {
+            *read = read.prefetching(bytes);
+            self.prefetch = Prefetch::Window(bytes);
+        }
+        self
+    }
+
+    pub(crate) fn has_window(&self) -> bool {
+        matches!(self.prefetch, Prefetch::Window(_))
     }
 
     pub(crate) fn try_cached(mut self) -> io::Result<Cached> {
+        if self.queue.as_ref().is_some_and(|(queue, read)| !queue.may_try_inline(*read)) {
+            return Ok(Cached::Miss(self));
+        }
         let read = self.file.read_cached_at(self.buffer.as_mut_slice(), self.offset)?;
-        Ok(if read == Some(self.buffer.as_ref().len()) {
-            Cached::Hit(self.held.with(self.buffer))
-        } else {
-            Cached::Miss(self)
-        })
+        if read != Some(self.buffer.as_ref().len()) {
+            return Ok(Cached::Miss(self));
+        }
+        if let Some((queue, read)) = &self.queue {
+            queue.note_cached(*read);
+        }
+        Ok(Cached::Hit(self.held.with(self.buffer)))
     }
 
     /// Returns a reader of the erasure-coded base, if the whole read lies within it. Such a read
@@ -73,22 +115,42 @@ impl FileRead {
         (self.offset >= records_start && end <= records_end).then(|| stub.base())
     }
 
-    async fn read_from(mut self, base: io::Result<BaseReader>) -> io::Result<Bytes> {
-        base?.read(self.buffer.as_mut_slice(), self.offset).await?;
+    /// Performs the read without trying it inline.
+    pub(crate) async fn wait(mut self) -> io::Result<Bytes> {
+        if let Some(base) = self.base() {
+            base?.read(self.buffer.as_mut_slice(), self.offset).await?;
+            return Ok(self.held.with(self.buffer));
+        }
+        match self.queue.take() {
+            Some((queue, read)) => queue.run(read, || self.read_blocking()).await,
+            None => tokio::task::spawn_blocking(|| self.read_blocking()).await?,
+        }
+    }
+
+    fn read_blocking(mut self) -> io::Result<Bytes> {
+        let (file, offset) = (&*self.file, self.offset);
+        match self.prefetch {
+            Prefetch::None => {}
+            Prefetch::Hint(bytes) => file.begin_reading(offset..offset + bytes),
+            Prefetch::Window(bytes) => begin_reading_only(file, offset..offset + bytes),
+        }
+        let buffer = self.buffer.as_mut_slice();
+        match self.on_error {
+            OnReadError::Search => read_exact_at(file, buffer, offset),
+            OnReadError::Retry => read_exact_once(file, buffer, offset)
+                .or_else(|_| read_exact_once(file, buffer, offset)),
+            OnReadError::Fail => read_exact_once(file, buffer, offset),
+        }?;
+        if let Prefetch::Window(bytes) = self.prefetch {
+            // The read that needs this byte reports its error.
+            drop(file.read_once(&mut [0], offset + bytes - 1));
+        }
         Ok(self.held.with(self.buffer))
     }
 
     /// Starts the read in the background.
-    pub(crate) fn spawn(mut self) -> JoinHandle<io::Result<Bytes>> {
-        if let Some(base) = self.base() {
-            return Handle::current().spawn(self.read_from(base));
-        }
-        tokio::task::spawn_blocking(move || {
-            self.file.begin_reading(self.offset..self.offset + self.prefetch_bytes);
-            let read = if self.fails_fast { read_exact_without_search } else { read_exact_at };
-            read(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
-            Ok(self.held.with(self.buffer))
-        })
+    pub(crate) fn spawn(self) -> AbortOnDropHandle<io::Result<Bytes>> {
+        AbortOnDropHandle::new(Handle::current().spawn(self.wait()))
     }
 
     pub(crate) async fn finish(self) -> io::Result<Bytes> {
@@ -98,10 +160,7 @@ impl FileRead {
                 tokio::task::coop::consume_budget().await;
                 Ok(bytes)
             }
-            Cached::Miss(read) => match read.base() {
-                Some(base) => Box::pin(read.read_from(base)).await,
-                None => read.spawn().await.map_err(io::Error::other)?,
-            },
+            Cached::Miss(read) => Box::pin(read.wait()).await,
         }
     }
 }

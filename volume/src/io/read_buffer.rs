@@ -11,8 +11,8 @@ use bytes::Bytes;
 /// The minimum size of a buffer that is reused. A smaller buffer costs less to allocate than to
 /// keep.
 const REUSED_FROM_BYTES: usize = 64 << 10;
-/// The maximum number of idle buffers per thread. A stream frees one just before it needs the next.
-const MAX_IDLE: usize = 2;
+/// The maximum size of a thread's idle buffers. A stream frees one just before it needs the next.
+const MAX_IDLE_BYTES: usize = 2 << 20;
 
 thread_local! {
     static IDLE: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
@@ -57,10 +57,10 @@ impl Drop for ReadBuffer {
         // This fails only while the thread is exiting.
         let _ = IDLE.try_with(|idle| {
             let mut idle = idle.borrow_mut();
-            if idle.len() == MAX_IDLE {
+            idle.push(std::mem::take(&mut self.bytes));
+            while idle.iter().map(Vec::len).sum::<usize>() > MAX_IDLE_BYTES {
                 idle.remove(0);
             }
-            idle.push(std::mem::take(&mut self.bytes));
         });
     }
 }

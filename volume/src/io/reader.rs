@@ -5,7 +5,6 @@
 
 use std::{fmt::Debug, io, ops::Range, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use super::{
@@ -20,7 +19,7 @@ use crate::{
     engine::{
         needle_data::NeedleData,
         verified::VerificationLocks,
-        volume::{Located, Volume},
+        volume::{Located, OnReadError, ReadPolicy, Volume},
     },
     erasure::LOST,
     format::{
@@ -169,16 +168,27 @@ pub async fn read_needle(
     key: NeedleKey,
     cookie: Cookie,
 ) -> Result<Found, ReadError> {
-    find_needle(volume, key, cookie, false).await?.into_whole_if_small().await
+    find_needle(volume, key, cookie, ReadOptions::default()).await?.into_whole_if_small().await
 }
 
-/// Like [`read_needle`], but decompresses nothing yet. With `is_confirmed` it needs no lease: all
-/// other replicas have just confirmed that they know no newer epoch.
+/// The circumstances of a client's read.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ReadOptions {
+    /// Whether the read needs no lease: all other replicas have just confirmed that they know no newer
+    /// epoch.
+    pub(crate) is_confirmed: bool,
+    /// Whether the client will probably get all of the data.
+    pub(crate) is_whole: bool,
+    /// Whether the caller turns to the other replicas after an error.
+    pub(crate) fails_over: bool,
+}
+
+/// Like [`read_needle`], but decompresses nothing yet.
 pub(crate) async fn find_needle(
     volume: &Arc<Volume>,
     key: NeedleKey,
     cookie: Cookie,
-    is_confirmed: bool,
+    ReadOptions { is_confirmed, is_whole, fails_over }: ReadOptions,
 ) -> Result<Found, ReadError> {
     let located = locate(volume, key, is_confirmed).await?.ok_or(ReadError::NotFound)?;
     // A scrub found the needle corrupt. The page cache may still hold intact bytes, but not for long.
@@ -186,7 +196,9 @@ pub(crate) async fn find_needle(
         return Err(ReadContext { volume: &**volume, key }.corrupt(&reason));
     }
     volume.dir().clients.note_use();
-    find_located(volume, key, cookie, Located { fails_fast: true, ..located }).await
+    let on_error = if fails_over { OnReadError::Fail } else { OnReadError::Retry };
+    let policy = ReadPolicy { queue: Some(volume.dir().reads.clone()), on_error, is_whole };
+    find_located(volume, key, cookie, Located { policy, ..located }).await
 }
 
 /// Reads and verifies a needle's record.
@@ -211,7 +223,7 @@ async fn find_located(
         return Ok(Found::Large(needle));
     }
     let len = record_len(located.body_len(), volume.version());
-    let record = read_record(&located, 0..len).await.map_err(|error| context.io(error))?;
+    let record = read_of(&located, 0..len).finish().await.map_err(|error| context.io(error))?;
     let needle = Needle::decode(record.clone(), volume.version(), located.is_own)
         .map_err(|error| context.corrupt(&error))?;
     context.check(needle.key, needle.size, &located)?;
@@ -322,7 +334,8 @@ pub(crate) async fn read_ends(
     key: NeedleKey,
     cookie: Cookie,
 ) -> Result<LargeNeedle, ReadError> {
-    let located = volume.locate(key).ok_or(ReadError::NotFound)?;
+    let mut located = volume.locate(key).ok_or(ReadError::NotFound)?;
+    located.policy.queue = Some(volume.dir().reads.clone());
     read_large(volume.clone(), key, located, Some(cookie)).await
 }
 
@@ -357,9 +370,13 @@ pub(crate) async fn read_frame(
     context: ReadContext<'_>,
     located: &Located,
 ) -> Result<(Head, Tail), ReadError> {
-    let bytes = read_record(located, 0..HEAD_LEN as u64).await.map_err(|e| context.io(e))?;
+    let mut read = read_of(located, 0..HEAD_LEN as u64);
+    if located.policy.is_whole {
+        read = read.followed_by(record_len(located.body_len(), context.volume.version()));
+    }
+    let bytes = read.finish().await.map_err(|error| context.io(error))?;
     let head = parse_head(context, &bytes)?;
-    let tail = read_record(located, head.tail_start()..head.record_len()).await;
+    let tail = read_of(located, head.tail_start()..head.record_len()).finish().await;
     let tail = tail.map_err(|error| context.io(error))?;
     let tail = head.parse_tail(tail, located.is_own).map_err(|error| context.corrupt(&error))?;
     context.check(head.header().key, head.header().size, located)?;
@@ -373,12 +390,10 @@ fn parse_head(context: ReadContext<'_>, bytes: &[u8]) -> Result<Head, ReadError>
     Head::parse(&head, context.volume.version()).map_err(|error| context.corrupt(&error))
 }
 
-/// Reads part of a record.
-async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
-    let len = part.end.saturating_sub(part.start);
-    let capacity = usize::try_from(len).map_err(io::Error::other)?;
-    let offset = located.offset + part.start;
-    FileRead::of(located, offset, ResponseMemory::new(capacity), capacity).finish().await
+/// Prepares the read of a part of a record.
+fn read_of(located: &Located, part: Range<u64>) -> FileRead {
+    let len = part.end.saturating_sub(part.start) as usize;
+    FileRead::of(located, located.offset + part.start, ResponseMemory::new(len), len)
 }
 
 fn is_expired(volume: &dyn ReadableVolume, meta: &NeedleMeta, ts: Ts) -> bool {

@@ -16,7 +16,7 @@ use dulse_shared::{
     id::{NeedleKey, Ts, VolumeId},
     memory::FifoCache,
 };
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     file_read::{Cached, FileRead},
@@ -162,7 +162,7 @@ impl StoredNeedle {
 
     async fn chunk(&self, position: u64, end: u64) -> io::Result<Bytes> {
         let len = response_memory::share(CHUNK_BYTES) as u64;
-        self.read(position..end.min(position + len)).finish().await
+        self.read(position..end.min(position + len)).followed_by(end - position).finish().await
     }
 
     /// Prepares the read of a range of the data.
@@ -198,8 +198,8 @@ pub(super) struct StoredChunks {
     /// The checksum of the bytes sent, if there are no `blocks`.
     crc: u32,
     /// The read-ahead of the next chunk. It runs while the previous chunk is sent, if chunks come
-    /// from the disk and memory is not short.
-    reading: Option<JoinHandle<io::Result<Bytes>>>,
+    /// from a fast disk and memory is not short.
+    reading: Option<AbortOnDropHandle<io::Result<Bytes>>>,
 }
 
 impl StoredChunks {
@@ -270,29 +270,33 @@ impl StoredChunks {
         self.needle.read(self.cover(start..end))
     }
 
-    /// The number of bytes to prefetch: all of a short range, and otherwise 0. The kernel would
+    /// The number of bytes to hint at: all of a short range, and otherwise 0. The kernel would
     /// take a short range's chunks for a sequential scan, and read far past its end.
-    fn prefetch_bytes(&self) -> u64 {
+    fn hinted_bytes(&self) -> u64 {
         let Range { start, end } = self.cover(self.left.clone());
         let is_short = end - start <= MAX_PREFETCH_BYTES && end - start < self.needle.data_len;
         if is_short { end - start } else { 0 }
     }
 
     async fn take_chunk(&mut self, start: u64) -> io::Result<Bytes> {
-        let reading = match self.reading.take() {
-            Some(reading) => reading,
-            None => match self.read(start, CACHED_CHUNK_BYTES).try_cached()? {
-                Cached::Hit(chunk) => {
-                    tokio::task::coop::consume_budget().await;
-                    return Ok(chunk);
+        let chunk = match self.reading.take() {
+            Some(reading) => reading.await??,
+            None => {
+                let read = self.read(start, CACHED_CHUNK_BYTES).hinting(self.hinted_bytes());
+                match read.followed_by(self.cover(self.left.clone()).end - start).try_cached()? {
+                    Cached::Hit(chunk) => {
+                        tokio::task::coop::consume_budget().await;
+                        return Ok(chunk);
+                    }
+                    Cached::Miss(read) if read.has_window() => return Box::pin(read.wait()).await,
+                    Cached::Miss(read) => Box::pin(read.wait()).await?,
                 }
-                Cached::Miss(read) => read.prefetching(self.prefetch_bytes()).spawn(),
-            },
+            }
         };
-        let chunk = reading.await.map_err(io::Error::other)??;
         let next = start + chunk.len() as u64;
         if next < self.left.end && !response_memory::is_short() {
-            self.reading = Some(self.read(next, CHUNK_BYTES).spawn());
+            let read = self.read(next, CHUNK_BYTES).followed_by(self.left.end - next);
+            self.reading = (!read.has_window()).then(|| read.spawn());
         }
         Ok(chunk)
     }

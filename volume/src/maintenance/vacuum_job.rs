@@ -21,7 +21,7 @@ use super::{
     worker::{Job, Worker},
 };
 use crate::{
-    disk::{Stub, VolumeFile},
+    disk::{Stub, VacuumYield, VolumeFile},
     engine::{
         base::{base_of, stub_file},
         compact::{
@@ -91,6 +91,10 @@ impl Worker {
         let mut coded = Vec::new();
         let headroom = self.headroom();
         let disk_headroom = self.disk_headroom();
+        // Beside a snapshot, each vacuum would take space and so make the next one more urgent.
+        if disk_headroom.is_short() && self.dir.space().vacuum_yield() != VacuumYield::Freed {
+            return None;
+        }
         for volume in self.volumes() {
             if let Some(stub) = stub_file(&volume).as_deref().and_then(VolumeFile::stub) {
                 // A coded volume always fits: the masters find the space for its shards, and it

@@ -67,9 +67,43 @@ fn a_write_that_cannot_be_rolled_back_fails_the_volume() {
 }
 
 #[test]
+fn a_volume_recovers_from_a_quota_that_refuses_the_rollback_too() {
+    let at_quota = Fault::Fails(rustix::io::Errno::DQUOT.raw_os_error());
+    let (disk, mut rig) = rig_with_one_needle();
+    disk.plan(Operation::Write, Some("dat"), 0, Fault::Tears);
+    disk.plan(Operation::Truncate, Some("dat"), 0, at_quota);
+    assert!(matches!(rig.put(2, &long()), Err(WriteError::Unknown(_))));
+    disk.plan(Operation::Truncate, Some("dat"), 0, at_quota);
+    assert!(matches!(rig.put(3, b"still full"), Err(WriteError::Refused(_))));
+    rig.put(4, b"space again").unwrap();
+    rig.assert_sound();
+    rig.reopen(false);
+    assert_eq!([1, 2, 3, 4].map(|number| rig.data(number).is_some()), [true, false, false, true]);
+    assert!(rig.trash().is_empty(), "the failed write has left a torn tail");
+}
+
+#[test]
+fn index_rows_wait_in_memory_while_the_disk_is_full() {
+    for is_clean in [false, true] {
+        let (disk, mut rig) = rig_with_one_needle();
+        let row_bytes = disk.contents(&rig.idx()).unwrap().len();
+        disk.plan(Operation::Write, Some("idx"), 0, Fault::Tears);
+        rig.put(2, b"durable").unwrap();
+        rig.put(3, b"later").unwrap();
+        if is_clean {
+            rig.volume.checkpoint().unwrap();
+            assert_eq!(disk.contents(&rig.idx()).unwrap().len(), 3 * row_bytes);
+        }
+        rig.reopen(is_clean);
+        assert!([1, 2, 3].iter().all(|number| rig.data(*number).is_some()));
+        rig.assert_sound();
+    }
+}
+
+#[test]
 fn an_index_that_cannot_be_written_loses_nothing() {
     let (disk, mut rig) = rig_with_one_needle();
-    disk.plan(Operation::Write, Some("idx"), 0, Fault::Tears);
+    disk.plan(Operation::Write, Some("idx"), 0, Fault::Fails(EIO));
     rig.put(2, b"durable").unwrap();
     assert_eq!(rig.volume.report().condition, Condition::Failed);
     assert_eq!(rig.data(2).unwrap(), b"durable");

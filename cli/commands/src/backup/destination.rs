@@ -2,8 +2,7 @@
 //! blocking.
 
 use std::{
-    fs, io,
-    os::unix::fs::MetadataExt,
+    io,
     path::Path,
     sync::atomic::{AtomicBool, Ordering},
 };
@@ -64,12 +63,7 @@ pub(super) fn remember_mount(dir: &Path) {
 /// boot id.
 pub(super) fn file_system_of(dir: &Path) -> io::Result<Option<FileSystem>> {
     let Some(boot_id) = platform::boot_id() else { return Ok(None) };
-    let dir = dir.canonicalize()?;
-    let mut devices = vec![fs::metadata(&dir)?.dev()];
-    // Another user's mount may be inaccessible.
-    let subvolumes = platform::subvolume_mounts(&dir).into_iter().flat_map(fs::metadata);
-    devices.extend(subvolumes.map(|metadata| metadata.dev()));
-    Ok(Some(FileSystem { boot_id, devices }))
+    Ok(Some(FileSystem { boot_id, devices: vec![platform::storage_pool_of(dir)?.id] }))
 }
 
 #[cfg(test)]

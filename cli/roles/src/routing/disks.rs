@@ -157,9 +157,9 @@ impl LiveRoles {
         self.volumes.read()[disk].clone()
     }
 
-    /// Returns the local servers that hold `volume`, its primary first and stalled ones last. If
-    /// none does, returns one server that can look the volume up.
-    fn servers_for(&self, volume: Option<VolumeId>) -> Vec<Arc<LiveVolume>> {
+    /// Returns the local servers that hold `volume`, stalled ones last. The primary comes first, unless
+    /// another disk is better for a read. If none holds it, returns one server that can look it up.
+    fn servers_for(&self, volume: Option<VolumeId>, is_read: bool) -> Vec<Arc<LiveVolume>> {
         let volumes = self.volumes.read();
         let running = || volumes.iter().flatten();
         let holding =
@@ -170,7 +170,10 @@ impl LiveRoles {
             let best = running().min_by_key(|live| (live.is_avoided(), !live.is_ready));
             return best.cloned().into_iter().collect();
         }
-        held.sort_by_key(|(holding, live)| (live.is_avoided(), *holding));
+        let load =
+            |live: &LiveVolume| volume.filter(|_| is_read).map(|id| live.public.read_load(id));
+        // The keys change meanwhile, and a sort may panic on that.
+        held.sort_by_cached_key(|(holding, live)| (live.is_avoided(), load(live), *holding));
         held.into_iter().map(|(_, live)| live.clone()).collect()
     }
 }
@@ -275,8 +278,9 @@ impl Answer for VolumeProxy {
         if request.uri().path() == "/startupz" {
             return Box::pin(self.probe_startup(request)).await;
         }
-        let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
-        if !request.method().is_safe() {
+        let is_read = request.method().is_safe();
+        let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()), is_read);
+        if !is_read {
             servers.truncate(1);
         }
         let Some(last) = servers.pop() else {
@@ -319,14 +323,14 @@ impl LocalVolumes for LocalDisks {
 
     fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>> {
         Box::pin(async move {
-            let servers = self.live.servers_for(Some(fid.volume));
+            let servers = self.live.servers_for(Some(fid.volume), true);
             servers.first()?.gateway.read_whole(fid).await
         })
     }
 
     fn read_remote(&self, fid: Fid, size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
         Box::pin(async move {
-            let servers = self.live.servers_for(Some(fid.volume));
+            let servers = self.live.servers_for(Some(fid.volume), true);
             servers.first()?.gateway.read_remote(fid, size).await
         })
     }

@@ -115,12 +115,15 @@ pub(super) fn examine_space(
     takes_uploads: bool,
 ) {
     let servers_with = |is_meant: &dyn Fn(&DirReport) -> bool| {
-        // A failed directory, and one of unknown size, have findings of their own.
+        // A failed directory, one of unknown size and one at its quota have findings of their own.
         let is_measured = |dir: &&DirReport| dir.trouble.is_none() && dir.total_bytes > 0;
         let has_one = |dirs: &[DirReport]| dirs.iter().filter(is_measured).any(is_meant);
         let urls: Vec<String> = topology
             .alive()
             .filter(|server| has_one(&server.dirs))
+            .filter(|server| {
+                !server.warnings.iter().any(|it| it.code == FindingCode::QuotaReached.as_str())
+            })
             .map(|server| server.url.clone())
             .collect();
         (!urls.is_empty()).then(|| listed(urls))

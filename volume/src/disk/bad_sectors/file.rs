@@ -82,8 +82,13 @@ impl SectorFile {
         if !self.is_near_bad_sector(offset, len) {
             match self.file.read_at(buffer, offset) {
                 Err(error) if DiskFailure::Unreadable.caused(&error) => {
-                    let identity = self.geometry().ok_or(error)?.identity;
+                    let Some(Geometry { identity, .. }) = self.geometry() else {
+                        return Err(error);
+                    };
                     self.sectors.suspect(&self.file, identity, offset..offset.saturating_add(len));
+                    if max_searches == 0 {
+                        return Err(error);
+                    }
                 }
                 read => return read,
             }
@@ -154,7 +159,7 @@ impl VolumeFile for SectorFile {
         self.read(buffer, offset, MAX_SEARCHES)
     }
 
-    fn read_without_search(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    fn read_once(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.read(buffer, offset, 0)
     }
 

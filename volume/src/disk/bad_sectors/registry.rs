@@ -67,7 +67,7 @@ impl BadSectors {
         self.files.read().values().map(|sectors| sectors.len() as u64).sum()
     }
 
-    pub(super) fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         self.has_any.load(Ordering::Acquire)
     }
 

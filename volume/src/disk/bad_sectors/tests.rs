@@ -126,17 +126,19 @@ fn every_error_of_the_medium_marks_a_sector_and_a_timeout_does_not() {
 fn a_client_does_not_search_and_its_neighbours_meet_no_further_error() {
     let (simulated, disk, file) = disk_with_file(64);
     (16..32).for_each(|number| simulated.add_bad_sector(Path::new(FILE), number * SECTOR));
-    file.read_without_search(&mut [0; 8], 20 * SECTOR).unwrap_err();
-    // One read went through the page cache, and one past it.
+    file.read_once(&mut [0; 8], 20 * SECTOR).unwrap_err();
+    assert_eq!(simulated.failed_reads(), 1);
+    // The first read went through the page cache, and this one goes past it.
+    file.read_once(&mut [0; 8], 20 * SECTOR).unwrap_err();
     assert_eq!(simulated.failed_reads(), 2);
     for number in (0..16).chain(32..64) {
-        assert_eq!(file.read_without_search(&mut [0; 8], number * SECTOR).unwrap(), 8);
+        assert_eq!(file.read_once(&mut [0; 8], number * SECTOR).unwrap(), 8);
     }
     assert_eq!((simulated.failed_reads(), disk.sectors().found()), (2, 0));
 
     disk.sectors().search_suspect_unit().unwrap().unwrap();
     assert!(disk.sectors().search_suspect_unit().is_none());
-    assert!(is_bad_sector(&file.read_without_search(&mut [0; 8], 20 * SECTOR).unwrap_err()));
+    assert!(is_bad_sector(&file.read_once(&mut [0; 8], 20 * SECTOR).unwrap_err()));
     assert_eq!((simulated.failed_reads(), disk.sectors().found()), (2 + 2 * 16, 16));
 }
 

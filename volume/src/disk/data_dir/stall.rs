@@ -48,6 +48,6 @@ impl<'a> DiskLiveness<'a> {
     }
 
     pub(crate) fn disk_state(&self) -> DiskState {
-        DiskState { is_slow: self.is_slow(), ..DiskState::new(self.0.device(), self.status()) }
+        DiskState { is_slow: self.is_slow(), ..DiskState::new(self.0.pool_id(), self.status()) }
     }
 }

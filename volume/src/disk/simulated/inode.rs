@@ -125,7 +125,7 @@ impl Inode {
         Ok(())
     }
 
-    fn check_is_not_in_bad_sector(&self, boundary: u64) -> io::Result<()> {
+    pub(super) fn check_is_not_in_bad_sector(&self, boundary: u64) -> io::Result<()> {
         let inside = boundary % BAD_SECTOR_BYTES;
         if inside > 0 && self.bad_sectors.contains(&(boundary - inside)) {
             return Err(failure(EIO));

@@ -50,6 +50,10 @@ pub(super) struct State {
     /// The number of reads of bad sectors that may return.
     pub(super) max_failed_reads: u64,
     pub(super) health: Health,
+    /// Whether a write beyond the end of a file first reads the sector in which the file ends.
+    pub(super) reads_last_sector: bool,
+    /// The bytes of removed files that the free space does not show. `None` if it shows them at once.
+    pub(super) unreported_bytes: Option<u64>,
 }
 
 /// An atomic change to directory entries.
@@ -82,6 +86,8 @@ impl State {
             medium_error: ENODATA,
             max_failed_reads: u64::MAX,
             health: Health::Working,
+            reads_last_sector: false,
+            unreported_bytes: None,
         }
     }
 
@@ -277,6 +283,15 @@ impl State {
         inodes.map(|inode| self.inodes[*inode].cache.len() as u64).sum()
     }
 
+    /// Runs an action that may remove a file, and holds back its space if the file system does.
+    pub(super) fn freeing<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
+        let Some(unreported_bytes) = self.unreported_bytes else { return action(self) };
+        let before = self.used_bytes();
+        let result = action(self);
+        self.unreported_bytes = Some(unreported_bytes + before - self.used_bytes());
+        result
+    }
+
     /// Writes as much of `bytes` as fits on the disk, and returns that length.
     pub(super) fn write(&mut self, inode: usize, offset: usize, bytes: &[u8]) -> io::Result<usize> {
         let end = offset + bytes.len();
@@ -286,6 +301,10 @@ impl State {
         let fits = bytes.len().saturating_sub(lacking);
         if fits == 0 && !bytes.is_empty() {
             return Err(failure(ENOSPC));
+        }
+        let len = self.inodes[inode].cache.len();
+        if self.reads_last_sector && offset > len {
+            self.inodes[inode].check_is_not_in_bad_sector(len as u64)?;
         }
         self.inodes[inode].heal_bad_sectors(offset as u64..(offset + fits) as u64)?;
         self.inodes[inode].write(offset, bytes[..fits].to_vec());

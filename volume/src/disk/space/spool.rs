@@ -101,8 +101,9 @@ impl SpoolClaim {
         }
     }
 
-    /// The response to an upload whose spool file failed.
+    /// The response to an upload whose spool file failed. Blocks.
     pub(crate) fn failure(&self, error: &io::Error) -> Problem {
+        self.space.note_write_error(error, 0);
         if DiskFailure::Full.caused(error) {
             return self.refusal(SpaceShortage::Lasting);
         }

@@ -228,3 +228,56 @@ fn the_spool_of_a_replica_may_claim_the_reserve() {
     drop(claim);
     assert_eq!(dir.space().available_bytes(), 350);
 }
+
+#[test]
+fn a_shortage_purges_no_more_because_the_free_space_lags() {
+    for is_ever_reported in [true, false] {
+        let process = Process::new();
+        let dir = process.open("/a");
+        let clock = Clock::manual(0);
+        (1..=5).for_each(|id| process.trash_volume(&dir, id, 100, id.into()));
+        process.leave_free(&dir, RESERVE - 4);
+        process.disk.delay_frees(true);
+        let wait = |secs| {
+            for _ in 0..secs {
+                dir.space().clear_reserve();
+                clock.advance(Duration::from_secs(1));
+                dir.measure(&clock);
+                assert!(!dir.is_low() || !is_ever_reported);
+            }
+        };
+        wait(30);
+        assert_eq!(process.trash().len(), 4);
+        assert_eq!(dir.space().available_bytes(), RESERVE - 4 + 500);
+        if is_ever_reported {
+            process.disk.delay_frees(false);
+        }
+        wait(60);
+        assert_eq!(process.trash().len(), if is_ever_reported { 4 } else { 3 });
+    }
+}
+
+#[test]
+fn a_refusal_beside_free_space_lasts_until_a_test_write_succeeds() {
+    let process = Process::new();
+    let dir = process.open("/a");
+    let clock = Clock::manual(0);
+    let test = || {
+        dir.measure(&clock);
+        clock.advance(Duration::from_secs(5));
+        dir.measure(&clock);
+    };
+    dir.space().note_write_error(&io::ErrorKind::PermissionDenied.into(), 1);
+    assert!(!dir.is_low());
+    dir.space().note_write_error(&io::ErrorKind::QuotaExceeded.into(), 1);
+    process.disk.plan(
+        Operation::Write,
+        None,
+        0,
+        Fault::Fails(rustix::io::Errno::DQUOT.raw_os_error()),
+    );
+    test();
+    assert!(dir.is_low() && dir.space().refuses_writes());
+    test();
+    assert!(!dir.is_low());
+}

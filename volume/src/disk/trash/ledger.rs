@@ -38,6 +38,8 @@ pub(crate) struct TrashLedger {
     /// The size of each purgeable file. Files in the trash do not change.
     sizes: Mutex<BTreeMap<String, u64>>,
     purgeable_bytes: AtomicU64,
+    /// The bytes whose purge has begun since the last measurement of the free space.
+    purged_bytes: AtomicU64,
     /// The volumes that have a replica or a truncated tail here, as of the last recount.
     volumes: Mutex<BTreeSet<VolumeId>>,
     /// The volumes that have a lapse here, as of the last recount.
@@ -53,12 +55,13 @@ pub(crate) struct TrashLedger {
 impl TrashLedger {
     pub(in crate::disk) fn new(trash: Trash) -> Self {
         let (moving, sizes, purgeable_bytes, is_abandoned, open_shards) = Default::default();
-        let (volumes, lapses, saved_paths) = Default::default();
+        let (volumes, lapses, saved_paths, purged_bytes) = Default::default();
         Self {
             trash,
             moving,
             sizes,
             purgeable_bytes,
+            purged_bytes,
             volumes,
             lapses,
             saved_paths,
@@ -92,6 +95,10 @@ impl TrashLedger {
 
     pub(crate) fn purgeable_bytes(&self) -> u64 {
         if self.is_abandoned() { 0 } else { self.purgeable_bytes.load(Ordering::Relaxed) }
+    }
+
+    pub(in crate::disk) fn take_purged_bytes(&self) -> u64 {
+        self.purged_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// Stops counting and purging this trash, because its directory has failed.
@@ -203,10 +210,11 @@ impl TrashLedger {
     }
 
     fn remove(&self, entries: impl Iterator<Item = Entry>, purge: Purge) {
-        let close = |entry: &Entry| {
+        let begin = |entry: &Entry| {
+            self.purged_bytes.fetch_add(self.size_of(entry), Ordering::Relaxed);
             self.open_shards.lock().retain(|name, _| !entry.names.contains(name));
         };
-        let removed: io::Result<Vec<String>> = self.trash.remove(entries.inspect(close), purge);
+        let removed: io::Result<Vec<String>> = self.trash.remove(entries.inspect(begin), purge);
         let path = self.trash.dir.display();
         match removed {
             Ok(removed) => {
@@ -218,6 +226,7 @@ impl TrashLedger {
             }
             Err(error) => {
                 self.purgeable_bytes.store(0, Ordering::Relaxed);
+                self.purged_bytes.store(0, Ordering::Relaxed);
                 tracing::warn!("cannot empty the trash of {path}: {error}");
             }
         }

@@ -199,6 +199,8 @@ fn copy_and_swap(
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let before_bytes = volume.published().end;
+    let level = volume.dir.space().level();
+    let old_file = Arc::downgrade(&volume.published().dat);
     let mut copy = Copy::begin(volume, claim)?;
     match output {
         Output::Compacted | Output::Decoded => copy.copy_live(pace)?,
@@ -225,6 +227,9 @@ fn copy_and_swap(
     drop(log);
     let writes_stopped = volume.clock().since(stopped_at);
     drop(replaced);
+    if matches!(output, Output::Compacted) {
+        volume.dir.space().watch_vacuum(level, after_bytes, old_file);
+    }
     Ok(Compacted { before_bytes, after_bytes, expired, writes_stopped })
 }
 

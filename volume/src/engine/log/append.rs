@@ -1,6 +1,6 @@
 //! Writes the bytes of a batch's records to the volume file.
 //!
-//! Small records share one vectored write. A batch with a large one bypasses the page cache.
+//! The records of a small batch share one vectored write. A large batch bypasses the page cache.
 //! Spooled data is checksummed again, so corruption of the spool file, in the page cache or on
 //! disk, is detected. The caller rolls back a failed write.
 
@@ -15,7 +15,7 @@ use crate::{
     format::{DataLen, Record, TOMBSTONE_LEN, append_crc},
 };
 
-/// The record length from which a write bypasses the page cache. Filling the cache would then cost
+/// The batch length from which a write bypasses the page cache. Filling the cache would then cost
 /// more CPU time than all the rest of the write.
 const DIRECT_FROM_BYTES: u64 = 1 << 20;
 /// The size of each read from a spool file: small enough that the data is still in the CPU cache
@@ -62,13 +62,6 @@ impl RecordBytes {
         }
     }
 
-    /// Whether this record, and so its whole batch, is written with direct I/O: it is large or
-    /// spooled.
-    pub(super) fn is_direct(&self) -> bool {
-        self.len() >= DIRECT_FROM_BYTES
-            || self.parts().any(|part| matches!(part, Part::Spooled { .. }))
-    }
-
     fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         let parts = match self {
             Self::Put { record: Record { head, data, tail }, checksum } => {
@@ -79,6 +72,12 @@ impl RecordBytes {
         };
         parts.into_iter().flatten()
     }
+}
+
+/// Whether a batch is written with direct I/O: it is large, or has a spooled record.
+pub(super) fn is_direct<'a>(mut records: impl Iterator<Item = &'a RecordBytes> + Clone) -> bool {
+    records.clone().map(RecordBytes::len).sum::<u64>() >= DIRECT_FROM_BYTES
+        || records.any(|record| record.parts().any(|part| matches!(part, Part::Spooled { .. })))
 }
 
 /// A contiguous part of a record, in memory or in a spool file.
@@ -122,10 +121,9 @@ fn try_append(
     start: u64,
 ) -> Result<(), AppendError> {
     let parts = records.iter().flat_map(|record| record.parts());
-    let is_direct = records.iter().any(|record| record.is_direct());
     let mut slices = Vec::with_capacity(records.len() * 3);
     let mut position = start;
-    if is_direct {
+    if is_direct(records.iter().copied()) {
         position = write_direct(dat, parts, start)?;
     } else {
         // No part is spooled here, because spooled records always take the direct path.

@@ -41,6 +41,7 @@ impl Volume {
     /// Writes a checkpoint, unless nothing has changed since the last one.
     pub fn checkpoint(&self) -> io::Result<()> {
         let mut log = self.log();
+        log.idx.store_waiting_rows();
         if log.next_checkpoint(self) == log.checkpoint && !log.sidecar_is_unknown {
             return Ok(());
         }
@@ -144,6 +145,7 @@ impl Log {
     fn trim(&mut self, volume: &Volume) -> io::Result<()> {
         let dat = volume.published().dat.clone();
         let end = self.end;
+        self.finish_rollback(volume)?;
         if !self.fill.is_beyond(end)
             || volume.condition() == Condition::Failed
             || self.ends_in_bad_sector(volume)
@@ -163,6 +165,8 @@ impl Log {
             return Ok(());
         }
         self.sidecar_is_unknown = true;
+        self.finish_rollback(volume)?;
+        self.idx.store_waiting_rows();
         self.sync_index(volume)?;
         let file = self.facts(volume);
         let sidecar = Sidecar {

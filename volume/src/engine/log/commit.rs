@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::{
     append::RecordBytes,
-    last_sector::skip_bad_last_sector,
+    last_sector::pass_bad_last_sector,
     queue::{Client, Incoming, Outcome, QueuedWrite},
     validate::Batch,
     volume_log::Log,
@@ -38,6 +38,11 @@ pub(super) enum ActionFailure {
     Refused,
     #[error("the write failed because the disk is out of space")]
     NoRoom,
+    /// Like `NoRoom`, but the rollback is still due. A crash before it may keep the records.
+    #[error(
+        "the write failed because the disk is out of space, and the data may be partly written"
+    )]
+    NoRoomToRollBack,
     /// The write failed and was rolled back, so the file is unchanged.
     #[error("the disk write failed and was rolled back")]
     RolledBack,
@@ -102,7 +107,9 @@ impl Log {
         let (writes, clients): (Vec<_>, Vec<Client>) =
             writes.into_iter().map(|it| ((it.write, it.condition), it.client)).unzip();
         self.probe_files_if_due(volume);
-        skip_bad_last_sector(self, volume);
+        let is_new =
+            |write: &Write| matches!(write, Write::Put(it) if volume.locate(it.key).is_none());
+        pass_bad_last_sector(self, volume, || !writes.iter().all(|(write, _)| is_new(write)));
         let (batch, mut outcomes) = Batch::validate(volume, self, writes);
         if volume.reads(false) == Reads::Refused {
             refuse_stale_outcomes(volume, &batch, &mut outcomes);
@@ -148,7 +155,7 @@ impl Log {
                 continue;
             }
             if records.is_some() {
-                skip_bad_last_sector(self, volume);
+                pass_bad_last_sector(self, volume, || true);
             }
             let payload = records.map_or(Payload::Nothing, Payload::Replicated);
             let event = Event::Received { from, message };
@@ -300,7 +307,7 @@ impl ActionFailure {
             Self::NoRoom => volume.refusal(Condition::NoRoom).into(),
             Self::RolledBack => WriteError::NotStored(id),
             Self::Corrupt => WriteError::Mangled(id),
-            Self::Disk => WriteError::Unknown(id),
+            Self::Disk | Self::NoRoomToRollBack => WriteError::Unknown(id),
         }
     }
 }

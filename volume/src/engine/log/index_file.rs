@@ -38,13 +38,23 @@ pub struct IndexFile {
     crc: u32,
     /// The last rows, which are only in memory because the file cannot be written. `None` if it can.
     unstored: Option<Arc<Vec<u8>>>,
+    /// Whether the cause of that is a full disk.
+    waits_for_space: bool,
 }
 
 impl IndexFile {
     /// Wraps the index rows in the first `len` bytes of `file`, whose CRC-32C is `crc`. Later bytes
     /// are overwritten by appends, or removed by [`IndexFile::trim`].
     pub fn over(file: Arc<dyn VolumeFile>, width: OffsetWidth, len: u64, crc: u32) -> Self {
-        Self { file: Some(file), closed_as: None, width, len, crc, unstored: None }
+        Self {
+            file: Some(file),
+            closed_as: None,
+            width,
+            len,
+            crc,
+            unstored: None,
+            waits_for_space: false,
+        }
     }
 
     /// Like [`IndexFile::over`], for a file that cannot be written. Appended rows stay in memory.
@@ -70,6 +80,23 @@ impl IndexFile {
             self.unstored.get_or_insert_default();
         }
         self.is_read_only()
+    }
+
+    /// Keeps further rows in memory, until [`Self::store_waiting_rows`] succeeds.
+    pub(super) fn wait_for_space(&mut self) {
+        self.unstored.get_or_insert_default();
+        self.waits_for_space = true;
+    }
+
+    /// Tries to write the rows that a full disk has refused.
+    pub(super) fn store_waiting_rows(&mut self) {
+        if self.waits_for_space
+            && let (Some(file), Some(rows)) = (&self.file, &self.unstored)
+            && write_all_at(&**file, &mut [IoSlice::new(rows)], self.len - rows.len() as u64)
+                .is_ok()
+        {
+            (self.unstored, self.waits_for_space) = (None, false);
+        }
     }
 
     /// Returns the rows of `volume` as a file that can be read without the log's lock.

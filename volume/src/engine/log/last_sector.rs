@@ -9,13 +9,16 @@
 //! 2. The sidecar has the new start of the log, and the index has some of the rows. If the start is
 //!    beyond the last row, opening the volume moves it back.
 //! 3. A checkpoint covers all rows. Only then is a record appended after them.
+//!
+//! A file that itself ends inside the sector cannot grow, because ext4 would first have to read the
+//! sector. It is then overwritten, but only for a write that no other volume can take.
 
 use std::{
     io::{self, IoSlice},
     ops::Range,
 };
 
-use dulse_shared::{id::NeedleKey, wire::VolumeState};
+use dulse_shared::{disk::DiskFailure, id::NeedleKey, wire::VolumeState};
 
 use super::{fill::FillAhead, sidecar::LogStart, volume_log::Log};
 use crate::{
@@ -33,8 +36,12 @@ pub(in crate::engine) fn is_filler_key(key: NeedleKey) -> bool {
 }
 
 /// Makes room for an append if the log ends in a known bad sector. If that is not possible now, the
-/// append fails.
-pub(super) fn skip_bad_last_sector(log: &mut Log, volume: &Volume) {
+/// append fails. `is_needed_here` tells whether no other volume can take it.
+pub(super) fn pass_bad_last_sector(
+    log: &mut Log,
+    volume: &Volume,
+    is_needed_here: impl FnOnce() -> bool,
+) {
     if !log.ends_in_bad_sector(volume) || !may_begin_anew(log, volume) {
         return;
     }
@@ -44,6 +51,13 @@ pub(super) fn skip_bad_last_sector(log: &mut Log, volume: &Volume) {
         Ok(skipped) => skipped,
         Err(error) => {
             tracing::warn!(volume = %volume.id(), "cannot write past a bad sector: {error}");
+            if DiskFailure::Unreadable.caused(&error)
+                && file_ends_in_bad_sector(volume)
+                && is_needed_here()
+                && let Err(error) = overwrite_sector(log, volume)
+            {
+                tracing::warn!(volume = %volume.id(), "cannot overwrite a bad sector: {error}");
+            }
             return;
         }
     };
@@ -93,11 +107,45 @@ fn extend_file(log: &mut Log, volume: &Volume) -> io::Result<Range<u64>> {
     let zeros = vec![0; (end - sector.end) as usize];
     log.fill = FillAhead::at_rest(end);
     write_all_at(&*dat, &mut [IoSlice::new(&zeros)], sector.end)?;
+    sync(log, volume)?;
+    Ok(log.end..end)
+}
+
+fn file_ends_in_bad_sector(volume: &Volume) -> bool {
+    let dat = volume.published().dat.clone();
+    matches!(dat.len().and_then(|len| bad_sector_across(&*dat, len)), Ok(Some(_)))
+}
+
+/// Overwrites the bad sector in which the file ends. Its records stay corrupt until they are repaired.
+fn overwrite_sector(log: &mut Log, volume: &Volume) -> io::Result<()> {
+    let dat = volume.published().dat.clone();
+    let sector = bad_sector_across(&*dat, log.end)?;
+    let sector = sector.ok_or_else(|| io::Error::other("it reads again"))?;
+    // Recovery must not read those records, and take them for a torn write.
+    log.write_sidecar(volume)?;
+    if log.checkpoint.dat_len != log.end {
+        return Err(io::Error::other("no checkpoint covers its records"));
+    }
+    // Zeros would look like preallocation.
+    let mut bytes = vec![0xff; (log.end - sector.start) as usize];
+    bytes.resize((sector.end - sector.start) as usize, 0);
+    write_all_at(&*dat, &mut [IoSlice::new(&bytes)], sector.start)?;
+    log.fill = FillAhead::at_rest(log.end);
+    log.fill.reaches(sector.end);
+    sync(log, volume)?;
+    tracing::warn!(
+        volume = %volume.id(),
+        "overwrote the bad sector at offset {}, because the volume file could not grow past it", sector.start
+    );
+    volume.ask_to_mend(None);
+    Ok(())
+}
+
+fn sync(log: &mut Log, volume: &Volume) -> io::Result<()> {
     log.sync(volume).map_err(|failure| {
         log.replica.step(Event::DiskFailed, &mut Vec::new());
         io::Error::other(failure)
-    })?;
-    Ok(log.end..end)
+    })
 }
 
 /// Covers `skipped` with rows, and begins the log after them.

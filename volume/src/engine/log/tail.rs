@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 use super::{
-    append::{AppendError, RecordBytes, append_records},
+    append::{AppendError, RecordBytes, append_records, is_direct},
     buffered::{BufferedRecords, Overlay},
     commit::{ActionFailure, Payload},
     existing::ExistingVersion,
@@ -122,11 +122,19 @@ impl Log {
             report_bad_last_sector(volume);
             return Err(ActionFailure::RolledBack);
         }
-        if self.fill.is_beyond(start) && records.iter().any(|record| record.is_direct()) {
+        if let Err(error) = self.finish_rollback(volume) {
+            volume.dir.space().note_write_error(&error, 0);
+            return Err(if self.is_truncation_due {
+                ActionFailure::NoRoom
+            } else {
+                ActionFailure::Disk
+            });
+        }
+        if self.fill.is_beyond(start) && is_direct(records.iter().copied()) {
             // Drop the preallocated zeros, because a write bypasses the page cache only at the end
             // of the file.
             if let Err(error) = dat.truncate(start) {
-                return Err(self.roll_back(volume, AppendError::Volume(error)));
+                return Err(self.roll_back(volume, AppendError::Volume(error), 0));
             }
             self.fill = FillAhead::at_rest(start);
         }
@@ -137,7 +145,7 @@ impl Log {
         volume.dir.take_room(zeros);
         match append_records(&*dat, records, zeros, start) {
             Ok(zeros) => self.fill.reaches(end + zeros),
-            Err(error) => return Err(self.roll_back(volume, error)),
+            Err(error) => return Err(self.roll_back(volume, error, end - start)),
         }
         Ok(())
     }
@@ -151,9 +159,8 @@ impl Log {
         matches!(bad_sector_across(&*dat, self.end), Ok(Some(_)))
     }
 
-    /// Truncates a partial or failed append. If that succeeds, nothing was stored; otherwise the
-    /// volume fails.
-    fn roll_back(&mut self, volume: &Volume, error: AppendError) -> ActionFailure {
+    /// Truncates a partial or failed append of `bytes`. If that succeeds, nothing was stored.
+    fn roll_back(&mut self, volume: &Volume, error: AppendError, bytes: u64) -> ActionFailure {
         let (error, failure) = match error {
             AppendError::Volume(error) if DiskFailure::Full.caused(&error) => {
                 (error, ActionFailure::NoRoom)
@@ -168,17 +175,42 @@ impl Log {
             report_bad_last_sector(volume);
             return failure;
         }
-        if let Err(truncate) = dat.truncate(start).and_then(|()| dat.sync_data()) {
-            tracing::error!(volume = %volume.id(), "cannot roll back a failed write: {truncate}");
-            volume.fail("writing the volume file", &error);
-            return ActionFailure::Disk;
-        }
-        self.fill = FillAhead::at_rest(start);
-        tracing::error!(
-            volume = %volume.id(),
-            "cannot write to the volume file: {error}; nothing was stored"
-        );
+        self.is_truncation_due = true;
+        let rolled_back = self.finish_rollback(volume);
+        volume.dir.space().note_write_error(&error, bytes);
+        let (outcome, failure) = match rolled_back {
+            Ok(()) => ("nothing was stored".to_owned(), failure),
+            Err(cause) => {
+                let failure = if self.is_truncation_due {
+                    ActionFailure::NoRoomToRollBack
+                } else {
+                    ActionFailure::Disk
+                };
+                (format!("cannot roll back the write either: {cause}"), failure)
+            }
+        };
+        tracing::error!(volume = %volume.id(), "cannot write to the volume file: {error}; {outcome}");
         failure
+    }
+
+    /// Truncates what a failed append has left, if anything. It must precede every further append
+    /// and every new sidecar. The volume fails, unless the truncation only lacks space.
+    pub(super) fn finish_rollback(&mut self, volume: &Volume) -> io::Result<()> {
+        if !self.is_truncation_due {
+            return Ok(());
+        }
+        let dat = volume.published().dat.clone();
+        match dat.truncate(self.end) {
+            Err(error) if DiskFailure::Full.caused(&error) => return Err(error),
+            truncated => {
+                // A failed sync is never repeated.
+                self.is_truncation_due = false;
+                let synced = truncated.and_then(|()| dat.sync_data());
+                synced.inspect_err(|error| volume.fail("writing the volume file", error))?;
+            }
+        }
+        self.fill = FillAhead::at_rest(self.end);
+        Ok(())
     }
 
     /// Verifies that `records` holds exactly `count` valid records before they are appended,
@@ -267,13 +299,18 @@ impl Log {
     }
 
     /// Appends the rows of the first `count` pending records to the index. After a bad sector they
-    /// stay in memory until the index is rebuilt.
+    /// stay in memory until the index is rebuilt, and on a full disk until there is space.
     fn append_rows(&mut self, volume: &Volume, count: usize) -> io::Result<()> {
         let rows = || self.pending.records().take(count).map(|record| record.row);
         self.idx.reopen(volume)?;
         match self.idx.append(rows()) {
             Err(_) if self.idx.stop_at_bad_sector() => {
                 volume.shared.outbox.mend(volume.id(), None);
+                self.idx.append(rows())
+            }
+            Err(error) if DiskFailure::Full.caused(&error) => {
+                volume.dir.space().note_write_error(&error, 0);
+                self.idx.wait_for_space();
                 self.idx.append(rows())
             }
             appended => appended,
@@ -319,7 +356,7 @@ impl Log {
         let Payload::Writes(batch) = payload else { return dat };
         let records = batch.records.iter().map(|record| &record.bytes);
         let are_long = records.clone().all(|record| record.len() >= SENT_FROM_BUFFER_BYTES);
-        if !are_long && !records.clone().any(RecordBytes::is_direct) {
+        if !are_long && !is_direct(records.clone()) {
             return dat;
         }
         let start = batch.end - records.clone().map(RecordBytes::len).sum::<u64>();

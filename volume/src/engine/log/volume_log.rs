@@ -48,6 +48,9 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) idx_is_broken: bool,
     /// The preallocated zeros after the last record.
     pub(in crate::engine) fill: FillAhead,
+    /// Whether the bytes of a failed append follow the last record, because a full disk has refused
+    /// their truncation too.
+    pub(in crate::engine) is_truncation_due: bool,
     /// The checkpoint that the sidecar holds.
     pub(in crate::engine) checkpoint: Checkpoint,
     /// Whether the sidecar needs rewriting. After a failed replacement, either version may be on

@@ -342,6 +342,7 @@ impl Opener {
                 is_sync_due: false,
                 idx,
                 idx_is_broken: false,
+                is_truncation_due: false,
                 fill: FillAhead::at_rest(end),
                 checkpoint: facts.checkpoint,
                 sidecar_is_unknown: false,

@@ -86,7 +86,7 @@ fn locate(store: &Store, request: &Undelete) -> io::Result<Located> {
         revision: 0,
         offset,
         size: RowSize::Live(request.body_bytes),
-        fails_fast: false,
+        policy: Default::default(),
     })
 }
 

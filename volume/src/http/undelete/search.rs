@@ -131,7 +131,7 @@ impl Searcher {
             }
         }
         let problem = searched.err().map(|error| error.to_string());
-        let device = volume.dir().device();
+        let device = volume.dir().pool_id();
         let newest_stamp = newest_stamp(volume);
         self.lines.push(&SearchLine::Member { volume: volume.id(), device, problem, newest_stamp })
     }

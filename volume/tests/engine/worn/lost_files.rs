@@ -90,3 +90,32 @@ fn a_power_cut_at_any_step_past_a_bad_last_sector_keeps_the_log() {
         }
     }
 }
+
+#[test]
+fn a_file_that_cannot_grow_past_its_bad_last_sector_takes_deletes() {
+    for steps in 0.. {
+        let (disk, mut rig) = at_rest();
+        disk.read_last_sector_before_growth();
+        disk.add_bad_sector(&rig.dat(), record(&rig, KEYS.end - 1).end - 1);
+        rig.volume.scrub(&|_| true);
+        let lost = corrupt_needles(&rig);
+        assert!(matches!(rig.put(KEYS.end, b"new"), Err(WriteError::NotStored(_))));
+        assert_eq!(disk.bad_sectors(&rig.dat()).len(), 1, "another volume can take a new file");
+
+        disk.stop_after(steps);
+        let is_deleted = rig.delete(1).is_ok();
+        disk.crash();
+        rig.try_start(&rig.volume.config()).unwrap();
+        rig.volume.scrub(&|_| true);
+        assert_eq!(corrupt_needles(&rig), lost, "after {steps} steps");
+        assert!(!is_deleted || rig.data(1).is_none());
+        for number in lost {
+            rig.delete(number).unwrap();
+        }
+        rig.volume.compact(&mut |_| true).unwrap();
+        assert_eq!(rig.data(2).unwrap(), text(2));
+        if is_deleted {
+            break;
+        }
+    }
+}

@@ -271,9 +271,11 @@ fn first_masters(found: &ReadableDirs<'_>, masters: usize) -> Vec<ServerId> {
 }
 
 fn warn_of_shared_file_systems(found: &ReadableDirs<'_>) {
-    for (index, (dir, contents)) in found.iter().enumerate() {
-        let mut earlier = found[..index].iter();
-        if let Some((other, _)) = earlier.find(|(_, other)| other.device == contents.device) {
+    let pool_of = |dir: &Path| dulse_shared::platform::storage_pool_of(dir).ok().map(|it| it.id);
+    let pools: Vec<_> = found.iter().map(|(dir, _)| (dir, pool_of(dir))).collect();
+    for (index, (dir, pool)) in pools.iter().enumerate() {
+        let mut earlier = pools[..index].iter();
+        if let Some((other, _)) = earlier.find(|(_, other)| pool.is_some() && other == pool) {
             tracing::warn!(
                 "{} and {} are on the same file system, and its loss can destroy every replica: \
                  give each --dir a disk of its own, and check that the disks are mounted",

@@ -1,0 +1,114 @@
+//! Follows the space of removed files until the file system reports it as free. Pure.
+//!
+//! ZFS and Btrfs report it up to half a minute late, and never while a snapshot has the file.
+
+use std::{sync::Weak, time::Duration};
+
+use dulse_shared::clock::BootTime;
+
+use super::file::VolumeFile;
+
+/// How long a file system may take to report freed space.
+const MAX_LAG: Duration = Duration::from_secs(60);
+/// How long ZFS may take to report written bytes: two of its transaction groups.
+const WRITE_LAG: Duration = Duration::from_secs(10);
+/// How long automatic vacuums pause after one that has freed nothing. The next one tests again.
+const RETAINED_PAUSE: Duration = Duration::from_secs(24 * 3600);
+
+/// The free space, corrected for what this process has written and purged. It changes only with what
+/// else happens to the disk.
+pub(super) type Level = i128;
+
+/// The bytes of purged trash that count as free, although no measurement has shown them yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct PurgeCredit {
+    bytes: u64,
+    /// The level once all of them show.
+    target: Level,
+    since: Option<BootTime>,
+}
+
+impl PurgeCredit {
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Takes a measurement that follows one at level `before`, and a purge of `purged_bytes`.
+    pub(super) fn update(&mut self, before: Level, purged_bytes: u64, now: Level) {
+        if purged_bytes > 0 {
+            self.target = before + Level::from(self.bytes);
+        }
+        let missing_bytes = u64::try_from(self.target - now).unwrap_or(0);
+        self.bytes = self.bytes.saturating_add(purged_bytes).min(missing_bytes);
+        self.since = self.since.filter(|_| self.bytes > 0);
+    }
+
+    pub(super) fn tick(&mut self, now: BootTime) {
+        if self.bytes > 0 && now.since(*self.since.get_or_insert(now)) >= MAX_LAG {
+            *self = Self::default();
+        }
+    }
+}
+
+/// What the last vacuum on a file system with snapshots has freed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum VacuumYield {
+    /// Nothing speaks against another vacuum.
+    #[default]
+    Freed,
+    Awaited,
+    /// The old file's space did not come back, so a further vacuum would only take more.
+    Retained,
+}
+
+/// Waits for the space of the file that a vacuum has replaced.
+#[derive(Debug)]
+pub(super) struct VacuumWatch {
+    target: Level,
+    /// A download may keep the old file open for long.
+    old_file: Weak<dyn VolumeFile>,
+    closed_at: Option<BootTime>,
+}
+
+impl VacuumWatch {
+    /// The vacuum began at level `before`. It counts as useful once half of what it wrote is back.
+    pub(super) fn new(before: Level, written_bytes: u64, old_file: Weak<dyn VolumeFile>) -> Self {
+        Self { target: before + Level::from(written_bytes / 2), old_file, closed_at: None }
+    }
+
+    pub(super) fn judge(&mut self, level: Level, now: BootTime) -> VacuumYield {
+        if self.old_file.strong_count() > 0 {
+            return VacuumYield::Awaited;
+        }
+        match now.since(*self.closed_at.get_or_insert(now)) {
+            age if age < WRITE_LAG => VacuumYield::Awaited,
+            age if level >= self.target || age >= RETAINED_PAUSE => VacuumYield::Freed,
+            age if age < MAX_LAG => VacuumYield::Awaited,
+            _ => VacuumYield::Retained,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::{VacuumYield::*, *};
+    use crate::disk::NoFile;
+
+    fn at(secs: u64) -> BootTime {
+        BootTime::default().plus(Duration::from_secs(secs))
+    }
+
+    #[test]
+    fn a_vacuum_is_judged_only_once_its_old_file_is_closed_and_the_free_space_has_settled() {
+        let old_file: Arc<dyn VolumeFile> = Arc::new(NoFile);
+        let mut watch = VacuumWatch::new(1_000, 200, Arc::downgrade(&old_file));
+        assert_eq!(watch.judge(1_000, at(500)), Awaited);
+        drop(old_file);
+        // ZFS does not show the new file at first.
+        let levels = [(600, 1_200), (615, 1_000), (660, 1_010), (9_000, 1_000), (9_001, 1_220)];
+        let judged = levels.map(|(secs, level)| watch.judge(level, at(secs)));
+        assert_eq!(judged, [Awaited, Awaited, Retained, Retained, Freed]);
+    }
+}
