@@ -235,7 +235,9 @@ mod tests {
                 let started = started.clone();
                 let perform = move || {
                     started.fetch_add(1, Relaxed);
-                    Ok(released.recv().unwrap_or_default())
+                    // The sender releases the read by being dropped too.
+                    let _ = released.recv();
+                    Ok(())
                 };
                 (release, Box::pin(queue.clone().run(read(record), perform)))
             })
