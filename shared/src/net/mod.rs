@@ -29,6 +29,7 @@ pub mod pem;
 pub mod port;
 pub mod public_tls;
 pub mod public_url;
+pub mod query;
 pub mod range;
 pub mod refusals;
 pub mod reply;

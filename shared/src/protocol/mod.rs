@@ -28,5 +28,6 @@ pub mod server_state;
 pub mod staging;
 pub mod status;
 pub mod undelete;
+pub mod upload_query;
 pub mod verification;
 pub mod wrong_port;

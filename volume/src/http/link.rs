@@ -6,7 +6,7 @@ use axum::http::{Method, request::Parts};
 use dulse_shared::{
     form::{FileInfo, excerpt},
     net::upload_link::UploadLink,
-    protocol::chunk_mark,
+    protocol::upload_query::UploadQuery,
     wire::{Code, Problem},
 };
 
@@ -31,11 +31,9 @@ pub(super) fn attach(port: &PublicPort, request: &mut Parts) -> Result<bool, Pro
         let text = format!("this link permits only one upload to {}, by PUT or POST", link.fid);
         return Err(Problem::new(Code::Unauthorized, text));
     }
-    if query.is_true("cm")
-        || query.value("ttl").is_some()
-        || query.value(chunk_mark::PARAMETER).is_some()
-        || !upload::pairs(&request.headers).is_empty()
-    {
+    let asked = UploadQuery::parse(query, false)?;
+    let permitted = UploadQuery { modified_secs: asked.modified_secs, ..UploadQuery::default() };
+    if asked != permitted || !upload::pairs(&request.headers).is_empty() {
         return Err(refusal("cannot have ttl, cm, chunkOf or a Seaweed- header"));
     }
     request.extensions.insert(link);

@@ -33,7 +33,6 @@ mod pages;
 mod pair_headers;
 #[cfg(test)]
 mod properties;
-mod query;
 mod read;
 mod read_retry;
 mod replaced;
@@ -57,6 +56,7 @@ mod upload;
 mod write;
 mod write_options;
 
+use dulse_shared::net::query;
 pub use holding::Holding;
 pub(crate) use listing::routes as listing_routes;
 pub(crate) use small_reads::routes as small_read_routes;

@@ -10,8 +10,8 @@ use axum::{
 use dulse_shared::{
     form::disposition,
     protocol::{
-        chunk_mark::UploadId,
         needle_restore::{self, RestoreMode},
+        upload_query::UploadQuery,
     },
     wire::{Code, Problem, ProblemBody},
 };
@@ -76,11 +76,14 @@ pub async fn upload_of(needle: &Found) -> Result<NeedleRequest, ReadError> {
     if *is_gzipped && start.starts_with(&GZIP_MAGIC) {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
-    let mut parameters = vec![format!("cm={is_chunk_manifest}")];
-    parameters.extend(last_modified_secs.map(|secs| format!("ts={secs}")));
-    parameters.extend((!ttl.is_none()).then(|| format!("ttl={ttl}")));
-    parameters.extend(chunk_of.map(UploadId::parameter));
-    Ok(NeedleRequest { query: parameters.join("&"), headers, body, body_bytes })
+    let query = UploadQuery {
+        is_chunk_manifest: *is_chunk_manifest,
+        modified_secs: *last_modified_secs,
+        ttl: Some(*ttl).filter(|ttl| !ttl.is_none()),
+        chunk_of,
+        restore: None,
+    };
+    Ok(NeedleRequest { query: query.to_string(), headers, body, body_bytes })
 }
 
 /// Converts a needle's metadata to upload headers. A content type or pair that is not a valid

@@ -77,7 +77,7 @@ async fn store(
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
-    let is_restore = options.restore.is_some();
+    let is_restore = options.0.restore.is_some();
     let (mut upload, reservation) = upload::receive(
         &state.uploads,
         request,
@@ -90,7 +90,7 @@ async fn store(
     .await?;
     link::check_file(request, &mut upload.info)?;
     let file_len = upload.inspect().await?;
-    let _lock = if options.is_chunk_manifest {
+    let _lock = if options.0.is_chunk_manifest {
         Some(Box::pin(manifest_upload::lock_and_check(state, path.fid, &upload, is_restore)).await?)
     } else {
         None
@@ -232,13 +232,13 @@ fn target<'a>(
     let is_promised = || {
         state.caller != Caller::Gateway && is_within_margin(&volume, arriving::bytes_for(store, id))
     };
-    if options.restore.is_some() {
+    if options.0.restore.is_some() {
         check_coding_allows_restore(&volume)?;
     }
-    let is_restorable = || options.restore.is_some() && volume.condition() == Condition::Full;
+    let is_restorable = || options.0.restore.is_some() && volume.condition() == Condition::Full;
     let check_arrivals = || {
         let is_overbooked =
-            options.restore.is_none() && is_overbooked(&volume, arriving::bytes_for(store, id));
+            options.0.restore.is_none() && is_overbooked(&volume, arriving::bytes_for(store, id));
         if is_overbooked { Err(volume.refusal(Condition::Full)) } else { Ok(()) }
     };
     // A volume that refuses uploads still returns 204 for an identical needle.

@@ -5,12 +5,9 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, request::Parts};
 use bytes::Bytes;
 use dulse_shared::{
-    id::{Fid, Ttl},
+    id::Fid,
     net::gateway::Caller,
-    protocol::{
-        chunk_mark::{self, UploadId},
-        needle_restore::{self, RestoreMode},
-    },
+    protocol::upload_query::UploadQuery,
     wire::{Code, FeatureLevel, Problem},
 };
 
@@ -27,41 +24,13 @@ use crate::{
     io::writer::{self, PutMode},
 };
 
-pub(super) struct Options {
-    /// The modification time in seconds since 1970, if the uploader gave one.
-    ts: Option<u64>,
-    ttl: Option<Ttl>,
-    pub(super) is_chunk_manifest: bool,
-    /// The upload of which the needle is a chunk.
-    chunk_of: Option<UploadId>,
-    /// Set if the needle is restored, which is possible only on the cluster port.
-    pub(super) restore: Option<RestoreMode>,
-}
+pub(super) struct Options(pub(super) UploadQuery);
 
 impl Options {
     pub(super) fn parse(state: &PublicPort, query: Query<'_>) -> Result<Self, Problem> {
-        // Validated but ignored: every write is synced.
-        query.flag("fsync")?;
-        let restore = match state.caller {
-            Caller::Gateway => query.parsed(needle_restore::PARAMETER)?,
-            Caller::Public | Caller::Trusted => None,
-        };
-        let is_chunk_manifest = query.flag("cm")? == Some(true);
-        let chunk_of = query.parsed(chunk_mark::PARAMETER)?;
-        if is_chunk_manifest && chunk_of.is_some() {
-            return Err(Problem::new(
-                Code::BadRequest,
-                "a chunk manifest cannot be a chunk: omit cm or chunkOf",
-            ));
-        }
+        let query = UploadQuery::parse(query, state.caller == Caller::Gateway)?;
         let stores_marks = state.settings.store.level().active() >= FeatureLevel::CHUNK_MARKS;
-        Ok(Self {
-            restore,
-            chunk_of: chunk_of.filter(|_| stores_marks),
-            ts: query.parsed("ts")?.filter(|ts| *ts > 0),
-            ttl: query.parsed("ttl")?,
-            is_chunk_manifest,
-        })
+        Ok(Self(UploadQuery { chunk_of: query.chunk_of.filter(|_| stores_marks), ..query }))
     }
 
     pub(super) async fn put_mode(
@@ -71,8 +40,8 @@ impl Options {
         volume: &Arc<Volume>,
         fid: Fid,
     ) -> Result<PutMode, Problem> {
-        let Some(restore) = self.restore else {
-            let is_time_given = self.ts.is_some();
+        let Some(restore) = self.0.restore else {
+            let is_time_given = self.0.modified_secs.is_some();
             return Ok(if link::of(request).is_none() && !trust::is_untrusted(state) {
                 PutMode::Upload { is_time_given }
             } else {
@@ -86,7 +55,7 @@ impl Options {
     /// Fails if the upload's TTL is longer than the volume's, because a volume with a TTL is
     /// deleted as a whole.
     pub(super) fn refuse_to_outlive(&self, volume: &Volume) -> Result<(), Problem> {
-        let (Some(asked), Some(longest)) = (self.ttl, volume.ttl().duration()) else {
+        let (Some(asked), Some(longest)) = (self.0.ttl, volume.ttl().duration()) else {
             return Ok(());
         };
         let remedy = match asked.duration() {
@@ -110,18 +79,20 @@ impl Options {
         volume: &Volume,
     ) -> Result<NeedleMeta, Problem> {
         let mut pairs = upload::pairs(headers);
-        if self.chunk_of.is_some_and(|id| !mark_chunk(&mut pairs, id)) {
+        if self.0.chunk_of.is_some_and(|id| !mark_chunk(&mut pairs, id)) {
             let text = "the Seaweed- headers leave no space for the mark of a chunk: shorten them";
             return Err(Problem::new(Code::BadRequest, text));
         }
         let present = |bytes: &Bytes| (!bytes.is_empty()).then(|| bytes.clone());
         Ok(NeedleMeta {
             is_gzipped: upload.info.is_gzipped,
-            is_chunk_manifest: self.is_chunk_manifest,
+            is_chunk_manifest: self.0.is_chunk_manifest,
             name: present(&upload.info.name),
             mime: present(&upload.info.mime),
-            last_modified_secs: Some(self.ts.unwrap_or_else(|| volume.clock().wall_secs())),
-            ttl: self.ttl.unwrap_or_else(|| volume.ttl()),
+            last_modified_secs: Some(
+                self.0.modified_secs.unwrap_or_else(|| volume.clock().wall_secs()),
+            ),
+            ttl: self.0.ttl.unwrap_or_else(|| volume.ttl()),
             pairs,
         })
     }

@@ -5,25 +5,25 @@
 
 use std::borrow::Cow;
 
-use dulse_shared::wire::{Code, Problem, QueryFlag};
+use crate::wire::{Code, Problem, QueryFlag};
 
 /// The query of a request, undecoded.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Query<'a>(&'a str);
+pub struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
     /// Wraps a raw query string. `None` stands for a request without a query.
-    pub(super) fn new(query: Option<&'a str>) -> Self {
+    pub fn new(query: Option<&'a str>) -> Self {
         Self(query.unwrap_or_default())
     }
 
     /// Whether there are no parameters at all.
-    pub(super) fn is_empty(self) -> bool {
+    pub fn is_empty(self) -> bool {
         self.0.is_empty()
     }
 
     /// The first value of a parameter, decoded. Names are compared without regard to case.
-    pub(super) fn value(self, name: &str) -> Option<Cow<'a, str>> {
+    pub fn value(self, name: &str) -> Option<Cow<'a, str>> {
         if self.is_empty() {
             return None;
         }
@@ -32,23 +32,23 @@ impl<'a> Query<'a> {
     }
 
     /// Parses a boolean parameter, in any letter case. An empty value counts as missing.
-    pub(super) fn flag(self, name: &str) -> Result<Option<bool>, Problem> {
+    pub fn flag(self, name: &str) -> Result<Option<bool>, Problem> {
         Ok(self.parsed(name)?.map(|QueryFlag(is_set)| is_set))
     }
 
     /// Whether a boolean parameter is valid and true.
-    pub(super) fn is_true(self, name: &str) -> bool {
+    pub fn is_true(self, name: &str) -> bool {
         matches!(self.flag(name), Ok(Some(true)))
     }
 
     /// Whether the request has `cm=false`, and so addresses a chunk manifest itself instead of the
     /// chunked file.
-    pub(super) fn wants_raw_manifest(self) -> Result<bool, Problem> {
+    pub fn wants_raw_manifest(self) -> Result<bool, Problem> {
         Ok(self.flag("cm")? == Some(false))
     }
 
     /// Parses a parameter as a `T`. An empty value counts as missing.
-    pub(super) fn parsed<T: std::str::FromStr>(self, name: &str) -> Result<Option<T>, Problem>
+    pub fn parsed<T: std::str::FromStr>(self, name: &str) -> Result<Option<T>, Problem>
     where
         T::Err: std::fmt::Display,
     {
