@@ -29,6 +29,9 @@ const PERMITS: u32 = 32;
 const SPARE_PERMITS: usize = 8;
 /// The longest range that is prefetched at once. A hard disk then spends most of its time on transfers.
 pub(crate) const MAX_WINDOW_BYTES: u64 = PERMITS as u64 * PERMIT_BYTES;
+/// The size above which a window is read alone. It takes several requests, between which the disk
+/// would seek to those of another.
+const LONE_WINDOW_BYTES: u64 = 1 << 20;
 /// The number of recently read windows that are remembered, at four bytes each.
 const RECENT_SLOTS: usize = 1 << 16;
 /// What a fast disk takes at most for a read, and for each of its MiB. A hard disk takes several times
@@ -89,6 +92,9 @@ impl QueuedRead {
     }
 
     fn permits(self) -> u32 {
+        if self.is_prefetch && self.bytes > LONE_WINDOW_BYTES {
+            return PERMITS;
+        }
         self.bytes.div_ceil(PERMIT_BYTES).clamp(1, PERMITS.into()) as u32
     }
 }

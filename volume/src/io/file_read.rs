@@ -128,7 +128,8 @@ impl FileRead {
     }
 
     fn read_blocking(mut self) -> io::Result<Bytes> {
-        let (file, offset) = (&*self.file, self.offset);
+        let file = &*self.file;
+        let offset = self.offset;
         match self.prefetch {
             Prefetch::None => {}
             Prefetch::Hint(bytes) => file.begin_reading(offset..offset + bytes),
