@@ -76,8 +76,8 @@ impl FindingCode {
 finding_codes! {
     // Masters
     NoLeader = "NO_LEADER", Unavailable,
-        "Start a majority of the masters, or recover them. Start or forget the servers that a \
-         recovery waits for";
+        "Start a majority of the masters, free their disks if those are full, or recover them. Start \
+         or forget the servers that a recovery waits for";
     StatusIncomplete = "STATUS_INCOMPLETE", Notice,
         "Start a majority of the masters";
     LeaderUnreachable = "LEADER_UNREACHABLE", AtRisk,

@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
+    thread,
     time::Duration,
 };
 
@@ -17,6 +18,7 @@ use crate::{
     http::{get, send},
     needles::body,
     prerequisites::skip,
+    several_disks::Disks,
 };
 
 /// Longer than the minute for which a vacuum's yield is awaited.
@@ -83,8 +85,10 @@ fn await_code(server: &Server, code: &str, is_expected: bool) {
 fn scenario_the_subvolumes_of_one_btrfs_count_as_one_disk() {
     let Some(pool) = Pool::mount("btrfs", "loop") else { return };
     pool.run("for name in a b c; do btrfs subvolume create $name; done");
-    let others = ["b", "c"].map(|name| format!("--dir={}", pool.path(name).display()));
-    let server = start(&pool.path("a"), &[&others[0], &others[1], "--min-free-space=50MB"]);
+    let dirs = ["a", "b", "c"].map(|name| format!("--dir={}", pool.path(name).display()));
+    let ports = Disks::choose();
+    let builder = ports.server(&[]).flag("--min-free-space=50MB");
+    let server = dirs.into_iter().fold(builder, |with, dir| with.flag(dir)).start();
     let url = format!("{}/submit", server.master_url());
     eventually("an upload", LIMIT, || {
         (send(Method::POST, &url, &[("content-type", "text/plain")], b"x".into()).status == 201)
@@ -157,6 +161,14 @@ fn exhaustive_vacuums_pause_while_a_snapshot_keeps_their_old_files() {
     files.delete_every_second(Api::Fid);
     await_code(&server, "SPACE_RETAINED", true);
     assert!(pool.free_bytes() + (30 << 20) > free_bytes, "more than one volume was copied");
+    // Their spool files come and go, which frees nothing.
+    for _ in 0..2 {
+        eventually("a large upload", LIMIT, || files.upload(Api::Fid, 8 * MIB));
+    }
+    for _ in 0..30 {
+        assert!(health(&server).to_string().contains("SPACE_RETAINED"));
+        thread::sleep(Duration::from_millis(500));
+    }
 
     pool.run("btrfs subvolume delete snapshot && btrfs subvolume sync .");
     await_code(&server, "SPACE_RETAINED", false);

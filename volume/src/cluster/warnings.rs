@@ -47,14 +47,14 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
         if dir.space().refuses_writes() {
             let sentence = format!(
                 "the file system of {path} refuses writes although it reports free space, so it gets no \
-                 uploads: raise its quota, or free space within that"
+                 uploads: raise its quota, which vacuums need too"
             );
             warn(FindingCode::QuotaReached, sentence);
         }
         if dir.space().vacuum_yield() == VacuumYield::Retained {
             let sentence = format!(
                 "the last vacuum freed no space in {path}, so automatic vacuums pause there while space \
-                 is short: remove the snapshots of its file system"
+                 is short: remove the snapshots of its file system, or other programs' files"
             );
             warn(FindingCode::SpaceRetained, sentence);
         }

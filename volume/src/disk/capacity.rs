@@ -93,6 +93,11 @@ impl SpaceCounters {
         Level::from(self.measured.free_bytes) + self.net_written_bytes
     }
 
+    /// Counts the end of a spool file, whose bytes the file system takes back.
+    pub(super) fn release_spool(&mut self, written_bytes: u64) {
+        self.net_written_bytes -= i128::from(written_bytes);
+    }
+
     /// The measured free bytes, and those of purged trash that the file system has yet to report.
     fn expected_free_bytes(&self) -> u64 {
         self.measured.free_bytes.saturating_add(self.credit.bytes())
@@ -155,7 +160,9 @@ impl FileSystemSpace {
         let mut counts = self.counts();
         counts.credit.tick(now);
         if let Some(watch) = &mut *last_vacuum {
-            counts.vacuum_yield = watch.judge(counts.level(), now);
+            // Spool files are never synced, so the file system may not show them yet.
+            let level = counts.level() - Level::from(counts.spool_bytes);
+            counts.vacuum_yield = watch.judge(level, now);
         }
         last_vacuum.take_if(|_| counts.vacuum_yield == VacuumYield::Freed);
     }

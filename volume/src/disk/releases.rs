@@ -67,18 +67,26 @@ pub(super) struct VacuumWatch {
     target: Level,
     /// A download may keep the old file open for long.
     old_file: Weak<dyn VolumeFile>,
+    began_at: Option<BootTime>,
     closed_at: Option<BootTime>,
 }
 
 impl VacuumWatch {
     /// The vacuum began at level `before`. It counts as useful once half of what it wrote is back.
     pub(super) fn new(before: Level, written_bytes: u64, old_file: Weak<dyn VolumeFile>) -> Self {
-        Self { target: before + Level::from(written_bytes / 2), old_file, closed_at: None }
+        Self {
+            target: before + Level::from(written_bytes / 2),
+            old_file,
+            began_at: None,
+            closed_at: None,
+        }
     }
 
     pub(super) fn judge(&mut self, level: Level, now: BootTime) -> VacuumYield {
         if self.old_file.strong_count() > 0 {
-            return VacuumYield::Awaited;
+            // A slow download says nothing about snapshots, and must not hold up other vacuums.
+            let is_late = now.since(*self.began_at.get_or_insert(now)) >= MAX_LAG;
+            return if is_late { VacuumYield::Freed } else { VacuumYield::Awaited };
         }
         match now.since(*self.closed_at.get_or_insert(now)) {
             age if age < WRITE_LAG => VacuumYield::Awaited,
@@ -110,5 +118,12 @@ mod tests {
         let levels = [(600, 1_200), (615, 1_000), (660, 1_010), (9_000, 1_000), (9_001, 1_220)];
         let judged = levels.map(|(secs, level)| watch.judge(level, at(secs)));
         assert_eq!(judged, [Awaited, Awaited, Retained, Retained, Freed]);
+    }
+
+    #[test]
+    fn a_long_download_holds_up_no_vacuum() {
+        let old_file: Arc<dyn VolumeFile> = Arc::new(NoFile);
+        let mut watch = VacuumWatch::new(1_000, 200, Arc::downgrade(&old_file));
+        assert_eq!([0, 59, 60].map(|secs| watch.judge(1_000, at(secs))), [Awaited, Awaited, Freed]);
     }
 }

@@ -100,7 +100,8 @@ impl DirSpace {
         self.device
     }
 
-    pub(super) fn pool_id(&self) -> u64 {
+    /// Identifies the disks that hold the directory. Subvolumes and datasets of one pool share it.
+    pub(crate) fn pool_id(&self) -> u64 {
         self.pool.id
     }
 
@@ -205,7 +206,9 @@ impl DirSpace {
         old: Weak<dyn VolumeFile>,
     ) {
         if self.pool.has_snapshots && written_bytes >= WATCHED_FROM_BYTES {
-            self.file_system.watch_vacuum(VacuumWatch::new(before, written_bytes, old));
+            // Other programs may have taken space during the vacuum.
+            let level = before.min(self.level());
+            self.file_system.watch_vacuum(VacuumWatch::new(level, written_bytes, old));
         }
     }
 

@@ -140,7 +140,10 @@ pub(super) fn examine_space(
             let sentence = format!("{fact}, so uploads go to the other servers");
             Finding::new(FindingCode::LowSpace, sentence).at_most(Verdict::Healthy)
         } else {
-            let sentence = format!("{fact}: delete files, or add a volume server");
+            let mut warnings = topology.alive().flat_map(|server| &server.warnings);
+            let has_snapshots = warnings.any(|it| it.code == FindingCode::SpaceRetained.as_str());
+            let remedy = if has_snapshots { "remove snapshots" } else { "delete files" };
+            let sentence = format!("{fact}: {remedy}, or add a volume server");
             Finding::new(FindingCode::LowSpace, sentence)
         });
     }

@@ -31,11 +31,12 @@ pub(crate) struct SpoolClaim {
     space: Arc<DirSpace>,
     bytes: u64,
     unwritten_bytes: u64,
+    written_bytes: u64,
 }
 
 impl SpoolClaim {
     pub(crate) fn new(space: &Arc<DirSpace>) -> Self {
-        Self { space: space.clone(), bytes: 0, unwritten_bytes: 0 }
+        Self { space: space.clone(), bytes: 0, unwritten_bytes: 0, written_bytes: 0 }
     }
 
     /// Raises the claim to `bytes`, if an upload of that size fits twice beside the other spools. Blocks.
@@ -78,6 +79,7 @@ impl SpoolClaim {
         counts.claimed_bytes -= covered;
         counts.taken_bytes += bytes;
         self.unwritten_bytes -= covered;
+        self.written_bytes += bytes;
     }
 
     /// The response to an upload that gets no space.
@@ -127,6 +129,7 @@ impl Drop for SpoolClaim {
         let mut counts = self.space.file_system.counts();
         counts.claimed_bytes -= self.unwritten_bytes;
         counts.spool_bytes -= self.bytes;
+        counts.release_spool(self.written_bytes);
     }
 }
 
