@@ -366,7 +366,13 @@ impl Machine {
         if is_brief {
             return Ok(());
         }
-        let findings = check(&self.rig.volume);
+        let mut findings = check(&self.rig.volume);
+        let is_index = |finding: &Finding| matches!(finding, Finding::Index { .. });
+        if self.reference.injury == Injury::None && findings.as_slice().iter().any(is_index) {
+            // The rows that a full disk has refused wait for the next checkpoint.
+            drop(self.rig.volume.checkpoint());
+            findings = check(&self.rig.volume);
+        }
         let condition = self.rig.volume.report().condition;
         let is_sound = self.reference.injury == Injury::None;
         // Without its sidecar a volume is served by its index, which does not speak of what was torn.

@@ -106,9 +106,13 @@ fn a_file_that_cannot_grow_past_its_bad_last_sector_takes_deletes() {
         let is_deleted = rig.delete(1).is_ok();
         disk.crash();
         rig.try_start(&rig.volume.config()).unwrap();
+        let is_gone = rig.data(1).is_none();
+        assert!(is_gone || !is_deleted);
+        if is_gone {
+            rig.put(1, &text(1)).unwrap();
+        }
         rig.volume.scrub(&|_| true);
         assert_eq!(corrupt_needles(&rig), lost, "after {steps} steps");
-        assert!(!is_deleted || rig.data(1).is_none());
         for number in lost {
             rig.delete(number).unwrap();
         }
