@@ -1,6 +1,7 @@
 """Kills one server, cuts its power, and fails, fills or wears its disk, and compares what is left with its responses.
 
     scripts/check disk-faults [SCENARIO...] [--rounds N] [--minutes N] [--clients N] [--seed N]
+                              [--file-system ext4|xfs|btrfs]
 
     Scenario       Rounds  In each round
     power-cuts     100     an ext4 is shut down under writes, without flushing its journal
@@ -13,7 +14,7 @@
     s3-power-cuts  20      the same with a power cut
 
 Without a name, all of them run. They share --minutes equally, and begin no round after their share. The seed is random
-by default.
+by default. --file-system replaces the ext4 of the power cuts and of `full`.
 
 Exit 1 unless every acknowledged change is there, and every other one is whole or absent. Only unreplicated files on a
 bad sector may be lost. All but `vacuum-kills`, `errors` and `s3-kills` need root, loop devices, e2fsprogs and iproute2.
@@ -70,7 +71,7 @@ def passes(name: str, options: argparse.Namespace, seconds: float) -> bool:
     scenario, began = SCENARIOS[name], time.monotonic()
     rounds, clients = options.rounds or scenario.rounds, options.clients or scenario.clients
     say(f"{name}, seed {options.seed}")
-    with Trial(Path(os.environ["SCRATCH"], name), options.seed, rounds, clients, seconds) as trial:
+    with Trial(Path(os.environ["SCRATCH"], name), options.seed, rounds, clients, seconds, options.file_system) as trial:
         try:
             scenario.play(trial)
         finally:
@@ -89,6 +90,7 @@ def main() -> int:
     parser.add_argument("--minutes", type=positive(float), default=math.inf)
     parser.add_argument("--clients", type=positive(int))
     parser.add_argument("--seed", type=int, default=random.randrange(2**32))
+    parser.add_argument("--file-system", choices=("ext4", "xfs", "btrfs"), default="ext4")
     options = parser.parse_intermixed_args()
     names = list(dict.fromkeys(options.names or SCENARIOS))
     if unknown := set(names) - set(SCENARIOS):

@@ -25,10 +25,11 @@ class Client(Protocol):
 class Trial(ExitStack):
     """One scenario's run. Leaving the context kills its servers and releases its disk."""
 
-    def __init__(self, directory: Path, seed: int, rounds: int, clients: int, seconds: float) -> None:
+    def __init__(self, directory: Path, seed: int, rounds: int, clients: int, seconds: float, file_system: str) -> None:
         super().__init__()
         directory.mkdir()
         self.directory, self.seed, self.clients = directory, seed, clients
+        self.file_system = file_system
         self.log_path = directory / "server.log"
         self.tally = Tally()
         self._rounds, self._deadline = rounds, time.monotonic() + seconds
@@ -42,7 +43,7 @@ class Trial(ExitStack):
                 return
 
     def disk(self, size_bytes: int = IMAGE_BYTES) -> CutDisk:
-        disk = CutDisk(self.directory, size_bytes)
+        disk = CutDisk(self.directory, size_bytes, self.file_system)
         self.callback(disk.detach)
         disk.attach()
         return disk

@@ -1,4 +1,4 @@
-"""A file system whose power can be cut: an ext4 with a journal in an image, on a loop device.
+"""A file system whose power can be cut: an ext4, XFS or Btrfs in an image, on a loop device.
 
 `cut` shuts it down as a power failure would: from then on nothing reaches the device, neither dirty
 pages nor the journal's running transaction. What was written out before stays, as on a disk without a
@@ -34,7 +34,8 @@ class Unavailable(Exception):
 class CutDisk:
     """Image, loop device and mount point below `directory`."""
 
-    def __init__(self, directory, image_bytes=IMAGE_BYTES):
+    def __init__(self, directory, image_bytes=IMAGE_BYTES, kind="ext4"):
+        self.kind = kind
         self.image = os.path.join(directory, "disk.img")
         self.mount_point = os.path.join(directory, "mounted")
         self.device = None
@@ -57,7 +58,7 @@ class CutDisk:
         try:
             self.cut()
         except OSError as error:
-            raise Unavailable(f"this kernel's ext4 does not know FS_IOC_SHUTDOWN: {error}") from error
+            raise Unavailable(f"this kernel's {self.kind} does not know FS_IOC_SHUTDOWN: {error}") from error
         self.restore()
         if os.path.exists(lost):
             raise Unavailable("a file that was not synced outlived a cut, so that a run would show nothing")
@@ -65,11 +66,11 @@ class CutDisk:
     def make_anew(self):
         """An empty file system, mounted."""
         self.unmount()
-        command("mkfs.ext4", "-q", "-F", self.device)
+        command(f"mkfs.{self.kind}", "-q", "-F" if self.kind == "ext4" else "-f", self.device)
         self.mount()
 
     def mount(self):
-        command("mount", "-t", "ext4", self.device, self.mount_point)
+        command("mount", "-t", self.kind, self.device, self.mount_point)
         self.is_mounted = True
 
     def cut(self):
