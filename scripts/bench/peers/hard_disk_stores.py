@@ -57,17 +57,20 @@ class OnHardDisks:
     store: Store
     disks: list[SlowDisk]
 
-    def fill(self, size_bytes: int, total_bytes: int = COLD_BYTES) -> list[str]:
-        """Stores files in one volume, and returns their paths."""
+    def speed_up(self) -> None:
         for disk in self.disks:
             disk.simulate_fast_disk()
+
+    def fill(self, size_bytes: int, total_bytes: int = COLD_BYTES, collection: str = "") -> list[str]:
+        """Stores files in one volume, and returns their paths."""
+        self.speed_up()
         count = total_bytes // size_bytes
         if isinstance(self.store, Nginx):
             names = [secrets.token_hex(8) for _ in range(count)]
             for name in names:
                 (self.store.directory / "0" / name).write_bytes(os.urandom(size_bytes))
             return names
-        first = get_json(self.store.master, f"/dir/assign?count={count}")["fid"]
+        first = get_json(self.store.master, f"/dir/assign?count={count}&collection={collection}")["fid"]
         fids = [first, *(f"{first}_{number}" for number in range(1, count))]
         send(Load(self.store.volume, "PUT", fids, size_bytes, 4, 10 * TIMEOUT_S))
         return fids

@@ -6,7 +6,8 @@ overload      800 clients fetch uncached files of 200 KiB from one volume of a s
               fetches a cached file from another. dulse has two replicas, and SeaweedFS cannot have two on one server
 photos        eight clients fetch uncached photos of 3 MiB
 slow-clients  eight clients fetch uncached files of 200 KiB, while 200 others have stopped reading a photo
-beside        four clients fetch uncached files of 200 KiB, beside each of dulse's other uses of the same disk
+beside        four clients fetch uncached files of 200 KiB, for 4 s, beside each of dulse's other uses of three disks.
+              It has one round, and needs Debian's mate-backgrounds
 
 A disk takes 8 ms for a seek, transfers 150 MB/s, and queues 128 requests. Its time is the sum of its seeks and
 transfers, divided by the number of responses. Each figure is a median. A ratio is the peer's cost over dulse's. If
@@ -22,6 +23,7 @@ import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -30,7 +32,7 @@ from hard_disk_stores import Nginx, OneDiskDulse, OnHardDisks, ThreeDiskDulse, T
 from hard_disk_uses import USES
 from job_costs import HEADER
 from measurement import Delivery, Load, deliver
-from results import KIB, MIB
+from results import KIB, MIB, PHOTO_BYTES
 from store import Store
 from systems import SeaweedFs
 
@@ -40,7 +42,7 @@ from loop_disks import HARD_DISK_MB_PER_S, LATENCY_MS
 from programs import find_program
 from servers import request
 
-SMALL_BYTES, PHOTO_BYTES = 200 * KIB, 3 * MIB
+SMALL_BYTES = 200 * KIB
 SECONDS = 4
 
 Figures = Mapping[str, float]
@@ -170,15 +172,14 @@ def slow_clients(rounds: int) -> None:
     compare("200 KiB beside 200 slow clients", systems(), trial, rounds)
 
 
-def beside(rounds: int) -> None:
-    with on_hard_disks(OneDiskDulse("dulse", find_program("dulse"), 1, True)) as server:
+def beside(_rounds: int) -> None:
+    with on_hard_disks(ThreeDiskDulse("dulse", find_program("dulse"), 1, True)) as server, ThreadPoolExecutor() as pool:
         paths = server.fill(SMALL_BYTES)
 
         def fetch() -> Delivery:
             return deliver(cold_load(server, paths, SMALL_BYTES, 4))[0]
 
-        def alone(action: Callable[[], object]) -> float:
-            server.cool()
+        def elapsed_s(action: Callable[[], object]) -> float:
             began = time.monotonic()
             action()
             return time.monotonic() - began
@@ -186,11 +187,14 @@ def beside(rounds: int) -> None:
         server.cool()
         undisturbed = fetch()
         for name, prepare in USES.items():
+            server.speed_up()
             use = prepare(server)
-            print_row(name, "elapsed without fetches, s", alone(use), "Itself", alone(use))
             server.cool()
-            with repeating(use):
-                disturbed = fetch()
+            alone_s = elapsed_s(use)
+            server.cool()
+            running = pool.submit(elapsed_s, use)
+            disturbed = fetch()
+            print_row(name, "elapsed, s", running.result(), "Alone", alone_s)
             print_row(name, "the fetches' median, ms", disturbed.median_ms, "Alone", undisturbed.median_ms)
             print_row(name, "their p99, ms", disturbed.p99_ms, "Alone", undisturbed.p99_ms)
 

@@ -17,7 +17,7 @@ from large_object import Location, put_in_parts, put_needle, put_whole
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE, Keys, delete_versions
 from part_reads import FEW_PARTS, POSITIONS, PartReads, parts_case
 from real_files import compare_real_files
-from results import KIB, MIB, Case
+from results import KIB, MIB, PHOTO_BYTES, Case
 from schedule import Schedule
 from scrub_reads import SCRUB_CASE, Scrubs
 from slow_syncs import SLOW_CASES, compare_slow_syncs
@@ -60,7 +60,8 @@ def _s3(selection: Selection, workload: str) -> None:
 def _submit(client: type[SubmitClient], selection: Selection, workload: str) -> None:
     schedule = selection.schedule
     for servers in selection.servers:
-        if not (puts := [Case(workload, servers, "PUT", size) for size in selection.sizes if size < MIB]):
+        sizes = [size for size in selection.sizes if size < MIB or size == PHOTO_BYTES]
+        if not (puts := [Case(workload, servers, "PUT", size) for size in sizes]):
             return
         with schedule.deployed(FID_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
             limit = schedule.round_limit_bytes(len(stores) * min(servers, 2))

@@ -6,7 +6,8 @@
     --systems LIST        of dulse,seaweedfs,minio,garage,garage-sync; the last is Garage with its syncs on, for s3
     --workloads LIST      of those below
     --servers LIST        of 1,3; for submit and s3
-    --sizes LIST          of 1KiB,4KiB,128KiB,1MiB,16MiB, also written 1k or 16m; for submit, s3 and cold
+    --sizes LIST          of 1KiB,4KiB,128KiB,1MiB,16MiB, also written 1k or 16m; for submit, s3 and cold.
+                          3MiB, a photo, is measured only if it is named
     --operations LIST     of put,get
     --seconds N           length of a round (default 1)
     --rounds N            rounds per figure (default 3)
@@ -78,7 +79,7 @@ from pathlib import Path
 
 from chart import draw
 from peer_workloads import IDLE, WORKLOADS, Selection, run_workloads
-from results import KIB, MIB, Results, SystemInfo
+from results import KIB, MIB, PHOTO_BYTES, Results, SystemInfo
 from schedule import Schedule
 from systems import STORES
 from tables import markdown
@@ -112,11 +113,12 @@ def parse_options() -> argparse.Namespace:
         "--systems": {name: name for name in (*VARIABLES, *VARIANTS)},
         "--workloads": {name: name for name in (*WORKLOADS, IDLE)},
         "--servers": {"1": 1, "3": 3},
-        "--sizes": {"1k": KIB, "4k": 4 * KIB, "128k": 128 * KIB, "1m": MIB, "16m": 16 * MIB},
+        "--sizes": {"1k": KIB, "4k": 4 * KIB, "128k": 128 * KIB, "1m": MIB, "3m": PHOTO_BYTES, "16m": 16 * MIB},
         "--operations": {"put": "PUT", "get": "GET"},
     }
     for flag, choices in filters.items():
-        parser.add_argument(flag, type=list_of(choices), default=list(choices.values()))
+        default = [choice for choice in choices.values() if choice != PHOTO_BYTES]
+        parser.add_argument(flag, type=list_of(choices), default=default)
     parser.add_argument("--before")
     for flag in ("--json", "--from-json", "--chart", "--profile"):
         parser.add_argument(flag, type=Path)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple, Self
 
 KIB, MIB = 1 << 10, 1 << 20
+PHOTO_BYTES = 3 * MIB
 LABELS = {
     "dulse": "dulse",
     "before": "dulse (before)",
