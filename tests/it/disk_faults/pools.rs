@@ -94,7 +94,7 @@ fn scenario_the_subvolumes_of_one_btrfs_count_as_one_disk() {
         (send(Method::POST, &url, &[("content-type", "text/plain")], b"x".into()).status == 201)
             .then_some(())
     });
-    await_code(&server, "REPLICAS_SHARE_MACHINE", true);
+    await_code(&server, "but not a shared disk", true);
     assert!(!health(&server).to_string().contains("survives losing any one disk"));
 }
 
@@ -161,11 +161,11 @@ fn exhaustive_vacuums_pause_while_a_snapshot_keeps_their_old_files() {
     files.delete_every_second(Api::Fid);
     await_code(&server, "SPACE_RETAINED", true);
     assert!(pool.free_bytes() + (30 << 20) > free_bytes, "more than one volume was copied");
-    // Their spool files come and go, which frees nothing.
+    // Btrfs reports these late, and their spool files come and go. Neither frees anything.
     for _ in 0..2 {
         eventually("a large upload", LIMIT, || files.upload(Api::Fid, 8 * MIB));
     }
-    for _ in 0..30 {
+    for _ in 0..100 {
         assert!(health(&server).to_string().contains("SPACE_RETAINED"));
         thread::sleep(Duration::from_millis(500));
     }

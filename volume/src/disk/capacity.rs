@@ -162,7 +162,7 @@ impl FileSystemSpace {
         if let Some(watch) = &mut *last_vacuum {
             // Spool files are never synced, so the file system may not show them yet.
             let level = counts.level() - Level::from(counts.spool_bytes);
-            counts.vacuum_yield = watch.judge(level, now);
+            counts.vacuum_yield = watch.judge(level, counts.net_written_bytes, now);
         }
         last_vacuum.take_if(|_| counts.vacuum_yield == VacuumYield::Freed);
     }

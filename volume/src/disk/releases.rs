@@ -12,6 +12,8 @@ use super::file::VolumeFile;
 const MAX_LAG: Duration = Duration::from_secs(60);
 /// How long ZFS may take to report written bytes: two of its transaction groups.
 const WRITE_LAG: Duration = Duration::from_secs(10);
+/// How long Btrfs may take to report synced bytes: its commit interval, with a margin.
+const COMMIT_LAG: Duration = Duration::from_secs(35);
 /// How long automatic vacuums pause after one that has freed nothing. The next one tests again.
 const RETAINED_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
@@ -69,6 +71,8 @@ pub(super) struct VacuumWatch {
     old_file: Weak<dyn VolumeFile>,
     began_at: Option<BootTime>,
     closed_at: Option<BootTime>,
+    /// Since when the level has been at its target, and the bytes that had been written by then.
+    recovery: Option<(BootTime, i128)>,
 }
 
 impl VacuumWatch {
@@ -79,10 +83,17 @@ impl VacuumWatch {
             old_file,
             began_at: None,
             closed_at: None,
+            recovery: None,
         }
     }
 
-    pub(super) fn judge(&mut self, level: Level, now: BootTime) -> VacuumYield {
+    /// `written_bytes` is the part of `level` that stands for this process's writes.
+    pub(super) fn judge(
+        &mut self,
+        level: Level,
+        written_bytes: i128,
+        now: BootTime,
+    ) -> VacuumYield {
         if self.old_file.strong_count() > 0 {
             // A slow download says nothing about snapshots, and must not hold up other vacuums.
             let is_late = now.since(*self.began_at.get_or_insert(now)) >= MAX_LAG;
@@ -90,10 +101,24 @@ impl VacuumWatch {
         }
         match now.since(*self.closed_at.get_or_insert(now)) {
             age if age < WRITE_LAG => VacuumYield::Awaited,
-            age if level >= self.target || age >= RETAINED_PAUSE => VacuumYield::Freed,
+            age if age < MAX_LAG && level >= self.target => VacuumYield::Freed,
             age if age < MAX_LAG => VacuumYield::Awaited,
+            age if age >= RETAINED_PAUSE => VacuumYield::Freed,
+            _ if self.has_recovered(level, written_bytes, now) => VacuumYield::Freed,
             _ => VacuumYield::Retained,
         }
+    }
+
+    /// Whether the level is at its target without the latest writes, which raise it until the file system
+    /// reports them.
+    fn has_recovered(&mut self, level: Level, written_bytes: i128, now: BootTime) -> bool {
+        if level < self.target {
+            self.recovery = None;
+            return false;
+        }
+        self.recovery.get_or_insert((now, written_bytes));
+        let settled = self.recovery.take_if(|(since, _)| now.since(*since) >= COMMIT_LAG);
+        settled.is_some_and(|(_, reported)| level - (written_bytes - reported) >= self.target)
     }
 }
 
@@ -112,18 +137,30 @@ mod tests {
     fn a_vacuum_is_judged_only_once_its_old_file_is_closed_and_the_free_space_has_settled() {
         let old_file: Arc<dyn VolumeFile> = Arc::new(NoFile);
         let mut watch = VacuumWatch::new(1_000, 200, Arc::downgrade(&old_file));
-        assert_eq!(watch.judge(1_000, at(500)), Awaited);
+        assert_eq!(watch.judge(1_000, 0, at(500)), Awaited);
         drop(old_file);
         // ZFS does not show the new file at first.
-        let levels = [(600, 1_200), (615, 1_000), (660, 1_010), (9_000, 1_000), (9_001, 1_220)];
-        let judged = levels.map(|(secs, level)| watch.judge(level, at(secs)));
+        let levels = [(600, 1_200), (615, 1_000), (660, 1_010), (9_000, 1_220), (9_035, 1_220)];
+        let judged = levels.map(|(secs, level)| watch.judge(level, 0, at(secs)));
         assert_eq!(judged, [Awaited, Awaited, Retained, Retained, Freed]);
+    }
+
+    #[test]
+    fn uploads_that_the_file_system_reports_late_end_no_pause() {
+        let mut watch = VacuumWatch::new(1_000, 200, Weak::<NoFile>::new());
+        watch.judge(1_000, 0, at(0));
+        for secs in 60..600 {
+            assert_eq!(watch.judge(1_300, i128::from(secs) * 10, at(secs)), Retained);
+        }
     }
 
     #[test]
     fn a_long_download_holds_up_no_vacuum() {
         let old_file: Arc<dyn VolumeFile> = Arc::new(NoFile);
         let mut watch = VacuumWatch::new(1_000, 200, Arc::downgrade(&old_file));
-        assert_eq!([0, 59, 60].map(|secs| watch.judge(1_000, at(secs))), [Awaited, Awaited, Freed]);
+        assert_eq!(
+            [0, 59, 60].map(|secs| watch.judge(1_000, 0, at(secs))),
+            [Awaited, Awaited, Freed]
+        );
     }
 }
