@@ -55,7 +55,7 @@ fn run_command(cli: Cli) -> Result<(), Exit> {
     }
     match cli.command {
         Command::Server(args) => roles::run_server(*args),
-        Command::Master(args) => roles::run_master(args),
+        Command::Master(args) => roles::run_master(*args),
         Command::Volume(args) => match args.command {
             None => roles::run_volume(args.server),
             Some(command) => run_interruptible(command.run()),

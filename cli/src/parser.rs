@@ -72,7 +72,7 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Server(Box<ServerArgs>),
-    Master(MasterArgs),
+    Master(Box<MasterArgs>),
     Volume(Box<VolumeArgs>),
     S3(Box<S3GatewayArgs>),
     Minio(MinioArgs),

@@ -8,6 +8,7 @@ mod colours;
 mod decode;
 mod encode;
 mod limits;
+mod link_query;
 mod metadata;
 mod queue;
 mod render;
@@ -16,6 +17,7 @@ mod transform;
 mod worker;
 
 pub use self::{
+    link_query::{is_link_parameter, link_query},
     queue::{CacheKey, Source, WAIT_LIMIT, transformed},
     render::Rendered,
     supervisor::{SourceData, enable_worker_processes},

@@ -27,29 +27,39 @@ use crate::{
     harness::{dulse, eventually, run},
     http::{attempt, get, runtime, send},
     needles::body,
+    site::Site,
 };
 
-const NEEDLE_BYTES: usize = 64 << 10;
+pub(crate) const NEEDLE_BYTES: usize = 64 << 10;
 const CHUNK_BYTES: usize = NEEDLE_BYTES / 8;
 const LIMIT: Duration = Duration::from_secs(120);
 const FORM: &str = "multipart/form-data; boundary=the-boundary";
 
-struct Cluster {
+pub(crate) struct Cluster {
     master: Master,
     tasks: Tasks,
     servers: Vec<(VolumeServer, Tasks)>,
-    _dir: TempDir,
+    pub(crate) dir: TempDir,
 }
 
 impl Cluster {
     fn start(servers: usize, replication: &str) -> Self {
+        Self::start_with(servers, replication, &Clock::System, &Listening::default())
+    }
+
+    pub(crate) fn start_with(
+        servers: usize,
+        replication: &str,
+        clock: &Clock,
+        listening: &Listening,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let tasks = Tasks::new();
         let config = MasterConfig {
             peers: Vec::new(),
             beside: None,
             dir: dir.path().join("master"),
-            listening: Listening::default(),
+            listening: listening.clone(),
             port: 0,
             cluster_port: 0,
             volume_size_limit_bytes: None,
@@ -59,7 +69,7 @@ impl Cluster {
             options: MasterOptions::default(),
             max_needle_bytes: NEEDLE_BYTES as u64,
         };
-        let master = Master::start(config, Clock::System, Metrics::default(), &tasks);
+        let master = Master::start(config, clock.clone(), Metrics::default(), &tasks);
         let master = runtime().block_on(master).unwrap();
         let start_server = |number: usize| {
             let tasks = Tasks::new();
@@ -67,21 +77,34 @@ impl Cluster {
             std::fs::create_dir(&path).unwrap();
             let config = VolumeServerConfig {
                 max_needle_bytes: NEEDLE_BYTES as u64,
+                listening: listening.clone(),
                 ..volume_config(&path, &master)
             };
             let guard = Arc::new(MountGuard::default());
             let server =
-                VolumeServer::start(guard, config, Clock::System, Metrics::default(), &tasks);
+                VolumeServer::start(guard, config, clock.clone(), Metrics::default(), &tasks);
             let server = runtime().block_on(server).unwrap();
             runtime().block_on(server.ready());
             (server, tasks)
         };
         let servers = (0..servers).map(start_server).collect();
-        let cluster = Self { master, tasks, servers, _dir: dir };
+        let cluster = Self { master, tasks, servers, dir };
         eventually("a fid is assigned", LIMIT, || {
             (get(&cluster.url("/dir/assign")).status == 200).then_some(())
         });
         cluster
+    }
+
+    /// The cluster as an application sees it, through each of its volume servers.
+    pub(crate) fn sites(&self) -> Vec<Site> {
+        let master =
+            format!("{}.{}", self.master.public_address(), self.master.cluster_address().port());
+        let site = |(server, _): &(VolumeServer, Tasks)| Site {
+            master: master.clone(),
+            master_url: self.url(""),
+            volume_url: format!("http://{}", server.public_address()),
+        };
+        self.servers.iter().map(site).collect()
     }
 
     fn url(&self, path: &str) -> String {
@@ -98,7 +121,7 @@ impl Cluster {
     }
 
     /// Waits until the volumes hold exactly this many needles.
-    fn await_needles(&self, expected: usize) {
+    pub(crate) fn await_needles(&self, expected: usize) {
         eventually(&format!("{expected} needles remain"), LIMIT, || {
             let status = get(&self.url("/vol/status")).json();
             let servers =

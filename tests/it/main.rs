@@ -38,6 +38,7 @@ mod dir_limits;
 #[cfg(target_os = "linux")]
 mod disk_faults;
 mod disk_identity;
+mod download_links;
 mod durability;
 mod elsewhere;
 mod erasure;
@@ -128,6 +129,7 @@ mod test_database;
 mod tls;
 #[cfg(target_os = "linux")]
 mod trust;
+mod tus;
 mod undelete;
 mod under_load;
 mod unmount;

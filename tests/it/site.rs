@@ -15,7 +15,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 /// A cluster, through its master and one volume server.
 pub(crate) struct Site {
-    master: String,
+    pub(crate) master: String,
     pub(crate) master_url: String,
     pub(crate) volume_url: String,
 }

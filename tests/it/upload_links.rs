@@ -48,10 +48,14 @@ fn link(master: &Server, query: &str) -> (String, String) {
 
 /// Signs claims as a site's own code would.
 fn sign(claims: &Value) -> String {
+    sign_with(KEY, claims)
+}
+
+pub(crate) fn sign_with(key: &str, claims: &Value) -> String {
     let signed =
         format!("{}.{}", BASE64.encode(r#"{"alg":"HS256"}"#), BASE64.encode(claims.to_string()));
     let signature =
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, KEY.as_bytes()), signed.as_bytes());
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), signed.as_bytes());
     format!("{signed}.{}", BASE64.encode(signature))
 }
 
@@ -161,9 +165,10 @@ fn a_link_that_cannot_be_honoured_is_refused() {
     let assign =
         |server: &Server, query: &str| get(&format!("{}/dir/assign?{query}", server.master_url()));
     for query in [
-        "expires=61m",
+        "expires=25h",
         "expires=0",
-        "maxSize=1GB",
+        "maxSize=251GiB",
+        "maxSize=1GB&ttl=1d",
         "maxSize=",
         "type=png",
         "expires=1m&count=2",
@@ -191,7 +196,7 @@ fn a_link_that_cannot_be_honoured_is_refused() {
         .status
     };
     assert_eq!(put(json!({"upload": fid, "exp": now - 1})), 401);
-    assert_eq!(put(json!({"upload": fid, "exp": now + 7200})), 401);
+    assert_eq!(put(json!({"upload": fid, "exp": now + 25 * 3600})), 401);
     assert_eq!(put(json!({"upload": fid, "fid": fid, "maxSize": "5", "exp": now + 60})), 401);
     assert_eq!(put(json!({"upload": fid, "maxSize": 5, "exp": now + 60})), 413);
     assert_eq!(

@@ -14,7 +14,7 @@ pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("backup", &["volume", "s3", "client"]),
     ("client", &["shared"]),
     ("master", &["master/core"]),
-    ("master/core", &["master/raft"]),
+    ("master/core", &["master/raft", "image"]),
     ("master/raft", &["catalog"]),
     ("s3", &["s3/gateway"]),
     ("s3/gateway", &["s3/store", "s3/minio", "image"]),

@@ -160,6 +160,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "image/src/",
         &[
+            "link_query",
             "queue",
             "supervisor",
             "worker",

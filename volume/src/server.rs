@@ -181,7 +181,7 @@ impl VolumeServer {
         })
         .with_compression(!config.options.is_compression_off);
         let requests = RequestMetrics::register(&metrics, "volume");
-        tasks.spawn_loop("server directory", port.clone().follow_directory());
+        port.spawn_loops();
         let gateway_port = server.gateway_port.insert(port.for_gateways()).clone();
         let port = server.routes.insert(port.with_access(config.options)).clone();
         server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));

@@ -298,7 +298,7 @@ impl Store {
 
     /// The free bytes on all disks. A disk with several data directories counts once.
     pub fn free_bytes(&self) -> u64 {
-        let free = self.0.dirs.iter().map(|dir| (dir.pool_id(), dir.free_bytes()));
+        let free = self.0.dirs.iter().map(|dir| (dir.space().pool_id(), dir.free_bytes()));
         free.collect::<BTreeMap<u64, u64>>().values().sum()
     }
 

@@ -1,8 +1,8 @@
-//! Asks a master for an upload link, with which a browser stores one file.
+//! Asks a master for a link with which a browser stores or reads one file.
 
 use std::time::Duration;
 
-use dulse_shared::id::Fid;
+use dulse_shared::{id::Fid, wire::DownloadLinkResponse};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::client::{AssignOptions, Client};
@@ -13,11 +13,11 @@ use crate::error::ClientError;
 pub struct LinkOptions {
     /// The collection, replication and TTL.
     pub assign: AssignOptions,
-    /// The maximum size of the file; `None` allows 256 MiB.
+    /// The maximum size of the file; `None` allows 256 MiB. A larger file must be sent by tus.
     pub max_bytes: Option<u64>,
     /// The allowed content types, such as `image/*`; none allows all.
     pub types: Vec<String>,
-    /// How long the link is valid: 15 minutes by default, and at most an hour.
+    /// How long the link is valid: 15 minutes by default, and at most a day.
     pub expires: Duration,
 }
 
@@ -28,7 +28,7 @@ impl Default for LinkOptions {
     }
 }
 
-/// A URL that takes one upload, by PUT or POST.
+/// A URL that takes one upload, by PUT, POST or tus.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Link {
     /// The fid that the file will have.
@@ -53,5 +53,22 @@ impl Client {
             return Err(ClientError::unreadable("/dir/assign", why));
         }
         Ok(Link { fid: assigned.fid, upload_url: assigned.upload_url })
+    }
+
+    /// Makes a download link, which is valid for up to a week. `parameters` are those of a thumbnail,
+    /// `dl` or `response-content-disposition`. The cluster needs a read key, and must trust this client.
+    pub async fn download_link(
+        &self,
+        fid: Fid,
+        expires: Duration,
+        parameters: &[(&str, &str)],
+    ) -> Result<String, ClientError> {
+        let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
+        let mut path = format!("/dir/lookup?fileId={fid}&expires={}s", expires.as_secs());
+        for (name, value) in parameters {
+            path += &format!("&{}={}", encoded(name), encoded(value));
+        }
+        let link: DownloadLinkResponse = self.fetch_trusted(&path, self.timeouts.lookup).await?;
+        Ok(link.download_url)
     }
 }

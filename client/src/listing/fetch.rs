@@ -10,7 +10,10 @@ use std::{
 use dulse_shared::{
     id::{Collection, Fid, VolumeId},
     plural::counted,
-    protocol::listing::{ListedNeedle, ROUTE},
+    protocol::{
+        chunk_mark::UploadId,
+        listing::{ListedNeedle, ROUTE},
+    },
     wire::{Code, VolumeSpec},
 };
 use futures_util::{StreamExt, stream};
@@ -45,6 +48,8 @@ pub(crate) struct Spooled {
     pub(crate) volumes: BTreeMap<VolumeId, ListedVolume>,
     /// Each chunk and its manifest, by the volume of the chunk.
     pub(super) references: Buckets<2>,
+    /// The uploads that have a draft.
+    drafts: HashSet<UploadId>,
     /// What could not be read.
     pub(crate) problems: Vec<String>,
 }
@@ -87,7 +92,12 @@ pub(crate) async fn fetch_all(
     let fetch = |spec: VolumeSpec| async move { (fetcher.fetch(spec.id).await, spec) };
     let mut fetches = stream::iter(specs).map(fetch).buffer_unordered(CONCURRENCY);
     let references = Buckets::new(Arc::clone(scratch));
-    let mut spooled = Spooled { volumes: BTreeMap::new(), references, problems: Vec::new() };
+    let mut spooled = Spooled {
+        volumes: BTreeMap::new(),
+        references,
+        drafts: HashSet::new(),
+        problems: Vec::new(),
+    };
     while let Some((fetched, spec)) = fetches.next().await {
         fetched.and_then(|fetched| spooled.add(spec, fetched)).map_err(ClientError::of_scratch)?;
         observer.notify(Event::Listed { done: spooled.volumes.len() as u64, total });
@@ -128,6 +138,7 @@ impl Spooled {
                 for reference in std::mem::take(&mut spool.references) {
                     self.references.push(reference)?;
                 }
+                self.drafts.extend(std::mem::take(&mut spool.drafts));
                 let problem = spool.unreadable.as_ref().map(|(count, first)| {
                     format!("{} cannot be read, such as {first}", counted(count, "record"))
                 });
@@ -148,6 +159,11 @@ impl Spooled {
         Ok(self.references.read(id)?.into_iter().map(|[chunk, _]| chunk).collect())
     }
 
+    /// Whether a needle is a chunk of an upload that has a draft, which may be about to list it.
+    pub(super) fn is_being_uploaded(&self, needle: &ListedNeedle) -> bool {
+        needle.chunk_of.is_some_and(|upload| self.drafts.contains(&upload))
+    }
+
     /// Visits the needles of a volume that no live manifest lists: files, and leftover chunks.
     pub(crate) fn for_each_unreferenced(
         &self,
@@ -157,7 +173,11 @@ impl Spooled {
         let Some(volume) = self.volumes.get(&id) else { return Ok(()) };
         let chunks = self.chunks_in(id)?;
         volume.for_each(|needle| {
-            if chunks.contains(&needle.fid) { Ok(()) } else { visit(&volume.collection, needle) }
+            if chunks.contains(&needle.fid) || self.is_being_uploaded(&needle) {
+                Ok(())
+            } else {
+                visit(&volume.collection, needle)
+            }
         })
     }
 }

@@ -78,6 +78,7 @@ impl Join<'_> {
                 let is_in_scope = collections.contains(&volume.collection);
                 volume.for_each(|needle| {
                     let ListedNeedle { fid, stamp, .. } = needle;
+                    let is_being_uploaded = spooled.is_being_uploaded(&needle);
                     let file = || ListedFile::new(&volume.collection, needle);
                     if unseen.remove(&fid) {
                         newest_wanted = newest_wanted.max(stamp);
@@ -85,7 +86,7 @@ impl Join<'_> {
                             counts.with_missing_chunk += 1;
                             visit(Difference::MissingChunk(file()))?;
                         }
-                    } else if chunks.contains(&fid) || !is_in_scope {
+                    } else if chunks.contains(&fid) || is_being_uploaded || !is_in_scope {
                         // Its manifest, or another application, answers for it.
                     } else if manifests.sharing.contains(&fid) {
                         counts.sharing += 1;

@@ -7,7 +7,10 @@ use std::{
 
 use dulse_shared::{
     id::{Fid, NeedleKey},
-    protocol::listing::{ListedNeedle, ListingLine},
+    protocol::{
+        chunk_mark::UploadId,
+        listing::{ListedNeedle, ListingLine},
+    },
 };
 
 use super::scratch::Stream;
@@ -26,6 +29,8 @@ pub(super) struct Spool {
     pub(super) has_expired_needles: bool,
     /// Each chunk and its manifest, in every version that was listed.
     pub(super) references: Vec<[Fid; 2]>,
+    /// The uploads that have a draft.
+    pub(super) drafts: Vec<UploadId>,
 }
 
 /// Writes a listing to its spool. It examines each piece on arrival, so that its use of the CPU is
@@ -44,6 +49,7 @@ impl SpoolWriter {
             unreadable: None,
             has_expired_needles: false,
             references: Vec::new(),
+            drafts: Vec::new(),
         };
         Self { spool, unsynced_bytes: 0, line_count: 0 }
     }
@@ -63,7 +69,8 @@ impl SpoolWriter {
         let spool = &mut self.spool;
         for line in lines.parsed() {
             match line? {
-                ListingLine::Needle(ListedNeedle { fid, chunks, is_late, .. }) => {
+                ListingLine::Needle(ListedNeedle { fid, chunks, draft_of, is_late, .. }) => {
+                    spool.drafts.extend(draft_of);
                     if is_late {
                         spool.last_lines.insert(fid.key, self.line_count);
                     }
@@ -88,13 +95,14 @@ impl SpoolWriter {
 }
 
 impl Spool {
-    /// Visits each needle once, in its latest version.
+    /// Visits each needle once, in its latest version. It skips drafts.
     pub(super) fn for_each(
         &self,
         mut visit: impl FnMut(ListedNeedle) -> io::Result<()>,
     ) -> io::Result<()> {
         for (number, line) in self.lines.reader().lines().enumerate() {
             if let ListingLine::Needle(needle) = serde_json::from_str(&line?)?
+                && needle.draft_of.is_none()
                 && self.last_lines.get(&needle.fid.key).is_none_or(|last| *last == number)
             {
                 visit(needle)?;

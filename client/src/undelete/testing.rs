@@ -28,6 +28,7 @@ pub(super) fn version(key: u8, stamp: u64, checksum: u32) -> Version {
         metadata,
         chunks,
         chunk_of: None,
+        draft_of: None,
         is_late: false,
     };
     Version { needle, checksum, body_bytes: BODY_BYTES }

@@ -4,6 +4,7 @@ mod disposition;
 mod fields;
 mod file_info;
 mod file_reader;
+mod metadata;
 mod parameters;
 mod parser;
 #[cfg(test)]
@@ -14,6 +15,7 @@ pub use disposition::{disposition, file_name};
 pub use fields::FormFields;
 pub use file_info::{FileInfo, OCTET_STREAM, check_md5, type_of_extension};
 pub use file_reader::{FileEvent, FileReader, boundary, is_form};
+pub use metadata::Metadata;
 pub use parameters::{InvalidFileName, Parameters, base_name};
 pub use parser::{Event, FormError, FormParser};
 pub use text::{excerpt, latin1};

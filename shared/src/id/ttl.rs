@@ -43,6 +43,10 @@ const MAX_VOLUME_GRACE: Duration = Duration::from_secs(10 * 60);
 impl Ttl {
     pub const NONE: Self = Self { count: 0, unit: TtlUnit::None };
 
+    pub const fn days(count: u8) -> Self {
+        Self { count, unit: TtlUnit::Day }
+    }
+
     /// Decodes the two bytes on disk, count first. Returns `None` for an unknown unit.
     pub fn from_bytes([count, unit]: [u8; 2]) -> Option<Self> {
         if count == 0 {

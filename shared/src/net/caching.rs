@@ -66,6 +66,20 @@ pub fn make_private(response: &mut HeaderMap) {
     response.insert(header::CACHE_CONTROL, kept.unwrap_or(PRIVATE));
 }
 
+/// Like [`make_private`], and lets a browser use the response for at most `max_secs`.
+pub fn make_private_for(response: &mut HeaderMap, max_secs: u64) {
+    make_private(response);
+    let given = response.get(header::CACHE_CONTROL).into_iter().flat_map(members);
+    let (ages, others): (Vec<_>, Vec<_>) =
+        given.partition(|it| it.get(..7).is_some_and(|name| name.eq_ignore_ascii_case(b"max-age")));
+    let secs_of = |age: &[u8]| str::from_utf8(age.get(8..)?).ok()?.parse().ok();
+    let secs = ages.into_iter().filter_map(secs_of).fold(max_secs, u64::min);
+    let limited = [others.join(&b", "[..]), format!(", max-age={secs}").into_bytes()].concat();
+    if let Ok(limited) = HeaderValue::try_from(limited) {
+        response.insert(header::CACHE_CONTROL, limited);
+    }
+}
+
 /// Keeps a response out of all caches, unless it has a `Cache-Control` of its own.
 pub fn default_to_no_store(response: &mut HeaderMap) {
     response.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
@@ -101,6 +115,21 @@ mod tests {
         }
         let lines: Vec<_> = response.get_all(header::VARY).iter().collect();
         assert_eq!(lines, ["Origin, Accept, Accept-Encoding"]);
+    }
+
+    #[test]
+    fn a_limited_response_keeps_a_shorter_age() {
+        for (given, expected) in [
+            ("public", "private, max-age=60"),
+            ("Max-Age=5, immutable", "private, immutable, max-age=5"),
+            ("max-age=99999999999999999999999", "private, max-age=60"),
+            ("no-store, max-age=600", "private, no-store, max-age=60"),
+        ] {
+            let mut response =
+                HeaderMap::from_iter([(header::CACHE_CONTROL, HeaderValue::from_static(given))]);
+            make_private_for(&mut response, 60);
+            assert_eq!(response[header::CACHE_CONTROL], expected, "{given}");
+        }
     }
 
     #[test]

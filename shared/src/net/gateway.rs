@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The path prefix under which cluster ports serve the fid API to S3 gateways.
-const GATEWAY_PREFIX: &str = "/gateway";
+pub const GATEWAY_PREFIX: &str = "/gateway";
 /// The path prefix under which cluster ports serve the fid API to trusted clients.
 pub const TRUSTED_PREFIX: &str = "/trusted";
 

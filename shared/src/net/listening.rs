@@ -27,12 +27,12 @@ impl Listening {
     /// A summary of the JWT and TLS settings that reveals no key. It must be equal on all servers.
     pub fn access(&self) -> String {
         let mark = |key: &Option<TokenKey>| key.as_ref().map(TokenKey::fingerprint);
-        format!(
-            "{:?} {:?} {}",
-            mark(&self.tokens.write),
-            mark(&self.tokens.read),
-            self.tls.is_some()
-        )
+        let TokenKeys { write, read, public_collections } = &self.tokens;
+        let mut summary = format!("{:?} {:?} {}", mark(write), mark(read), self.tls.is_some());
+        for collection in public_collections.iter() {
+            summary += &format!(" public={:?}", collection.as_str());
+        }
+        summary
     }
 
     /// Whether a port that is meant for the server's own user cannot tell the other users from it.

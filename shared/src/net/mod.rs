@@ -11,6 +11,7 @@ mod cluster_trust;
 pub mod conditional;
 mod connection;
 pub mod connection_threads;
+pub mod download_link;
 pub mod feature_level;
 pub mod gateway;
 mod head_timer;

@@ -406,7 +406,8 @@ mod tests {
         let mut connections = Connections::default();
         let (stream, peer, permit) = accept(&listener, &permits, &mut connections).await.unwrap();
         let tasks = Tasks::new();
-        let (shared, activity) = (shared(&listener, router), connections.add(tasks.stopping()));
+        let shared = shared(&listener, router);
+        let activity = connections.add(tasks.stopping());
         tasks.spawn_contained(serve_connection(stream, peer, permit, shared, activity));
         (client, permits)
     }
@@ -433,7 +434,8 @@ mod tests {
         let router = Router::new().route("/held", get(held)).route("/", get(|| async { "done" }));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (shared, tasks) = (shared(&listener, router), Tasks::new());
+        let shared = shared(&listener, router);
+        let tasks = Tasks::new();
         tasks.spawn_contained(accept_loop(listener, shared, 3, tasks.clone()));
         let connect = async || TcpStream::connect(address).await.unwrap();
         let send = async |client: &mut TcpStream, path: &str| {
@@ -451,7 +453,9 @@ mod tests {
             true
         };
 
-        let (mut busy, mut newer, mut older) = (connect().await, connect().await, connect().await);
+        let mut busy = connect().await;
+        let mut newer = connect().await;
+        let mut older = connect().await;
         send(&mut busy, "/held").await;
         for client in [&mut older, &mut newer] {
             send(client, "/").await;

@@ -3,16 +3,22 @@
 //!
 //! Tokens are always verified as HS256, whatever their `alg` header says, and must have an expiry.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use ring::hmac;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
-use super::upload_link::{MAX_VALIDITY, UploadLink};
+use super::{
+    download_link::{self, DownloadLink},
+    upload_link::{self, UploadLink},
+};
 use crate::{
-    id::Fid,
+    id::{Collection, Fid},
     wire::{Code, Problem},
 };
 
@@ -31,6 +37,8 @@ pub struct TokenKeys {
     pub write: Option<TokenKey>,
     /// The key for the tokens of reads.
     pub read: Option<TokenKey>,
+    /// The collections whose files need no token for a read.
+    pub public_collections: Arc<BTreeSet<Collection>>,
 }
 
 /// A key that signs and verifies tokens.
@@ -62,12 +70,38 @@ struct Claims<C = Claim> {
     nbf: u64,
 }
 
-/// Tells a link from other tokens, also if its other claims are invalid.
+/// Tells the kinds of token apart, also if their other claims are invalid.
 #[derive(Deserialize)]
-struct LinkMarker {
-    #[serde(rename = "upload")]
-    _fid: serde::de::IgnoredAny,
+struct Markers {
+    fid: Option<IgnoredAny>,
+    upload: Option<IgnoredAny>,
+    download: Option<IgnoredAny>,
 }
+
+/// The claims of a link that is valid now.
+#[derive(Clone, Debug)]
+pub struct ValidLink<L> {
+    pub claims: L,
+    pub expires_at_secs: u64,
+}
+
+/// What distinguishes one kind of link.
+struct LinkKind {
+    name: &'static str,
+    is_marked: fn(&Markers) -> bool,
+    max_validity: Duration,
+}
+
+const UPLOAD_LINK: LinkKind = LinkKind {
+    name: "upload link",
+    is_marked: |markers| markers.upload.is_some(),
+    max_validity: upload_link::MAX_VALIDITY,
+};
+const DOWNLOAD_LINK: LinkKind = LinkKind {
+    name: "download link",
+    is_marked: |markers| markers.download.is_some(),
+    max_validity: download_link::MAX_VALIDITY,
+};
 
 impl From<Fid> for Claim {
     fn from(fid: Fid) -> Self {
@@ -81,7 +115,11 @@ impl TokenKeys {
             let key = hmac::Key::new(hmac::HMAC_SHA256, secret?.as_bytes());
             Some(TokenKey { key, validity })
         };
-        Self { write: key(write, WRITE_VALIDITY), read: key(read, READ_VALIDITY) }
+        Self {
+            write: key(write, WRITE_VALIDITY),
+            read: key(read, READ_VALIDITY),
+            ..Self::default()
+        }
     }
 }
 
@@ -99,7 +137,7 @@ impl TokenKey {
     /// Issues the token of a link. Without a `validity`, it lasts as long as any other.
     pub fn sign_link(
         &self,
-        link: &UploadLink,
+        link: &impl Serialize,
         now_secs: u64,
         validity: Option<Duration>,
     ) -> String {
@@ -133,7 +171,7 @@ impl TokenKey {
     ) -> Result<(), Problem> {
         let wanted = wanted.into();
         let shown = shown_token(jwt, headers);
-        let cause = match shown.map(|token| self.verified_claims::<Claims>(token)) {
+        let cause = match shown.map(|token| self.verified_claims(token)) {
             None => "is missing",
             Some(None) => "has an invalid signature or format",
             Some(Some(claims)) if !claims.cover(wanted) => "does not cover this request",
@@ -151,32 +189,59 @@ impl TokenKey {
         Err(Problem::new(Code::Unauthorized, text))
     }
 
-    /// The link that a request shows as its token. `None` if it shows another token, or none. Fails if
-    /// the link is not valid now.
-    pub fn link(
+    /// The upload link that `token` is. `None` if it is another token. Fails if the link is not valid now.
+    pub fn upload_link(
         &self,
-        jwt: Option<&str>,
-        headers: &HeaderMap,
+        token: &str,
         now_secs: u64,
-    ) -> Result<Option<UploadLink>, Problem> {
-        let is_link = |token: &&str| self.verified_claims::<LinkMarker>(token).is_some();
-        let Some(token) = shown_token(jwt, headers).filter(is_link) else { return Ok(None) };
-        let latest_secs = now_secs + (MAX_VALIDITY + CLOCK_SKEW).as_secs();
-        let cause = match self.verified_claims::<Claims<UploadLink>>(token) {
-            None => "has invalid claims",
-            Some(claims) if now_secs < claims.nbf => "is not valid yet",
-            Some(claims) if now_secs >= claims.exp => "has expired",
-            Some(claims) if claims.exp > latest_secs => "lasts longer than an hour",
-            Some(claims) => return Ok(Some(claims.claim)),
-        };
-        Err(Problem::new(Code::Unauthorized, format!("the upload link {cause}: ask for another")))
+    ) -> Result<Option<ValidLink<UploadLink>>, Problem> {
+        self.link(&UPLOAD_LINK, token, now_secs)
     }
 
-    fn verified_claims<C: DeserializeOwned>(&self, token: &str) -> Option<C> {
+    /// Like [`Self::upload_link`].
+    pub fn download_link(
+        &self,
+        token: &str,
+        now_secs: u64,
+    ) -> Result<Option<ValidLink<DownloadLink>>, Problem> {
+        self.link(&DOWNLOAD_LINK, token, now_secs)
+    }
+
+    fn link<L: DeserializeOwned>(
+        &self,
+        kind: &LinkKind,
+        token: &str,
+        now_secs: u64,
+    ) -> Result<Option<ValidLink<L>>, Problem> {
+        let Some(json) = self.verified_json(token) else { return Ok(None) };
+        let markers = serde_json::from_slice::<Markers>(&json).ok();
+        let Some(markers) = markers.filter(kind.is_marked) else { return Ok(None) };
+        let latest_secs = now_secs + (kind.max_validity + CLOCK_SKEW).as_secs();
+        let cause = match serde_json::from_slice::<Claims<L>>(&json) {
+            _ if markers.download.is_some() && markers.fid.is_some() => {
+                "has the claim fid".to_owned()
+            }
+            Err(error) => format!("has invalid claims ({error})"),
+            Ok(claims) if now_secs < claims.nbf => "is not valid yet".to_owned(),
+            Ok(claims) if now_secs >= claims.exp => "has expired".to_owned(),
+            Ok(claims) if claims.exp > latest_secs => {
+                format!("lasts longer than {} hours", kind.max_validity.as_secs() / 3600)
+            }
+            Ok(Claims { claim, exp, .. }) => {
+                return Ok(Some(ValidLink { claims: claim, expires_at_secs: exp }));
+            }
+        };
+        Err(Problem::new(Code::Unauthorized, format!("the {} {cause}: ask for another", kind.name)))
+    }
+
+    fn verified_claims(&self, token: &str) -> Option<Claims> {
+        serde_json::from_slice(&self.verified_json(token)?).ok()
+    }
+
+    fn verified_json(&self, token: &str) -> Option<Vec<u8>> {
         let (signed, signature) = token.rsplit_once('.')?;
         hmac::verify(&self.key, signed.as_bytes(), &BASE64.decode(signature).ok()?).ok()?;
-        let claims = BASE64.decode(signed.split_once('.')?.1).ok()?;
-        serde_json::from_slice(&claims).ok()
+        BASE64.decode(signed.split_once('.')?.1).ok()
     }
 }
 
@@ -199,7 +264,8 @@ pub fn bearer_in(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-fn shown_token<'a>(jwt: Option<&'a str>, headers: &'a HeaderMap) -> Option<&'a str> {
+/// A request's token: its parameter `jwt`, or else that in its headers.
+pub fn shown_token<'a>(jwt: Option<&'a str>, headers: &'a HeaderMap) -> Option<&'a str> {
     jwt.filter(|jwt| !jwt.is_empty()).or_else(|| in_headers(headers))
 }
 
@@ -261,6 +327,30 @@ mod tests {
             ),
         ] {
             assert!(!passes(&token, fid), "{what}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn fuzz_a_link_is_accepted_only_as_its_claims_say(
+            claims in proptest::collection::btree_map(
+                "fid|upload|download|exp|nbf|query|maxSize|type|meta",
+                r#""3,01637037d6"|"image/\*"|"[a-z=&%]{0,9}"|-1|179[5-6]0000[0-9]{2}|1e99|null|\{"[a-z:]{0,3}":"x"\}"#,
+                0..6,
+            ),
+        ) {
+            let key = TokenKeys::new(Some("secret"), None).write.unwrap();
+            let members = Vec::from_iter(claims.iter().map(|(name, value)| format!("{name:?}:{value}")));
+            let token = token("secret", HEAD, &format!("{{{}}}", members.join(",")));
+            let has = |name: &str| claims.get(name).is_some_and(|value| value == r#""3,01637037d6""#);
+            let is_timely = |secs: u64| claims["exp"] == secs.to_string() && (NOW + 1..NOW + 100).contains(&secs);
+            if let Ok(Some(link)) = key.upload_link(&token, NOW) {
+                assert!(has("upload") && is_timely(link.expires_at_secs));
+                assert!(!String::from_utf8(link.claims.meta.to_pairs()).unwrap().contains(r#":":"#));
+            }
+            if let Ok(Some(link)) = key.download_link(&token, NOW) {
+                assert!(has("download") && !has("fid") && is_timely(link.expires_at_secs));
+            }
         }
     }
 

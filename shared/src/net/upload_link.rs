@@ -1,13 +1,15 @@
 //! What an *upload link* permits: the first upload to one fid, within limits of size and type.
 
-use std::{fmt, str::FromStr, time::Duration};
+use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::Fid;
+use crate::{form::Metadata, id::Fid};
 
 /// The longest time for which a link is valid.
-pub const MAX_VALIDITY: Duration = Duration::from_secs(3600);
+pub const MAX_VALIDITY: Duration = Duration::from_secs(24 * 3600);
+/// The size of the largest file that a link can permit, as a multiple of the largest needle: 250 GiB.
+pub const MAX_NEEDLES: u64 = 1_000;
 /// The maximum length of a list of types, which is part of the link's URL.
 const MAX_TYPES_BYTES: usize = 512;
 
@@ -20,6 +22,12 @@ pub struct UploadLink {
     pub max_bytes: Option<u64>,
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     pub types: Option<MediaRanges>,
+    /// What is stored with the file, as if by `Seaweed-` headers.
+    #[serde(default, skip_serializing_if = "Metadata::is_empty")]
+    pub meta: Metadata,
+    /// The parameters of `/dir/assign` that restrict the servers. They apply to each chunk.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub location: BTreeMap<String, String>,
 }
 
 /// Content types such as `image/png` or `image/*`, separated by commas.
@@ -28,10 +36,11 @@ pub struct MediaRanges(Vec<(String, String)>);
 
 impl MediaRanges {
     /// Whether a `Content-Type` is among the ranges. Browsers take the last type of a list, so a list
-    /// never is.
+    /// never is. A comma between codecs makes no list.
     pub fn admit(&self, content_type: &str) -> bool {
         let essence = content_type.split(';').next().and_then(type_and_subtype);
-        let Some((kind, subtype)) = essence.filter(|_| !content_type.contains(',')) else {
+        let is_list = content_type.split_once(',').is_some_and(|(_, rest)| rest.contains('/'));
+        let Some((kind, subtype)) = essence.filter(|_| !is_list) else {
             return false;
         };
         self.0.iter().any(|range| range.0 == kind && (range.1 == "*" || range.1 == subtype))
@@ -90,7 +99,12 @@ mod tests {
     #[test]
     fn a_type_is_admitted_only_as_a_browser_would_read_it() {
         let ranges: MediaRanges = "image/*, Application/PDF".parse().unwrap();
-        for admitted in ["image/png", "IMAGE/svg+xml; charset=utf-8", "application/pdf"] {
+        for admitted in [
+            "image/png",
+            "image/avif;codecs=a,b",
+            "IMAGE/svg+xml; charset=utf-8",
+            "application/pdf",
+        ] {
             assert!(ranges.admit(admitted), "{admitted}");
         }
         let lists = ["image/png, text/html", "image/png;,text/html"];

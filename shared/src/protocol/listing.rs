@@ -45,6 +45,9 @@ pub struct ListedNeedle {
     /// The upload of which this needle is a chunk, if it is marked as one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunk_of: Option<UploadId>,
+    /// The upload whose progress this needle is, if it is a draft. A draft is no file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub draft_of: Option<UploadId>,
     /// Whether it was written after the listing began. An earlier line may then have its key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_late: bool,

@@ -54,10 +54,25 @@ impl FeatureLevel {
     pub const PERIODS: Self = Self(10);
     /// The level from which a chunk is stored with the id of its upload.
     pub const CHUNK_MARKS: Self = Self(10);
+    /// The level from which masters issue download links, and upload links have metadata and resume.
+    pub const LINKS: Self = Self(10);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
     pub const LOWEST: Self = Self(9);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self(10);
+
+    /// Fails unless this level has [`Self::LINKS`], which `feature` needs.
+    pub fn require_links(self, feature: &str) -> Result<(), Problem> {
+        if self >= Self::LINKS {
+            return Ok(());
+        }
+        let message = format!(
+            "{feature} needs feature level {}, and the cluster is at {self}: upgrade every server, and \
+             see `dulse status`",
+            Self::LINKS
+        );
+        Err(Problem::new(Code::NotReady, message))
+    }
 
     /// Whether this is the initial level, which stored formats omit.
     pub fn is_initial(&self) -> bool {

@@ -12,6 +12,15 @@ pub struct LookupResponse {
     pub locations: Vec<Location>,
 }
 
+/// The response to a lookup that asks for a download link.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DownloadLinkResponse {
+    #[serde(flatten)]
+    pub lookup: LookupResponse,
+    #[serde(rename = "downloadUrl")]
+    pub download_url: String,
+}
+
 /// A volume server that holds the volume.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Location {

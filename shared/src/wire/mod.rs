@@ -68,7 +68,7 @@ pub use heartbeat::{
 };
 pub use job::{JobKind, JobPhase, JobProgress, JobReport, VolumeJob};
 pub use lineage::{Lineage, LineageOffer, LineageReply, ParseLineageError, Relation};
-pub use lookup::{Location, LookupResponse, PeerLocation, PeerLookup};
+pub use lookup::{DownloadLinkResponse, Location, LookupResponse, PeerLocation, PeerLookup};
 pub use masters::{ChangeMasters, MasterReport, MasterRole, Masters};
 pub use member::{Incarnation, Member};
 pub use problem::{Code, Problem, ProblemBody};

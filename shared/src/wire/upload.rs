@@ -102,7 +102,7 @@ impl ChunkList {
 }
 
 /// A part of a file, stored as a separate needle.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Chunk {
     #[serde(alias = "Fid")]
     pub fid: Fid,

@@ -156,3 +156,37 @@ fn scenario_stalled_readers_of_text_take_no_more_memory_than_those_of_plain_file
     let compressed = growth_bytes(text(1, 12 << 20));
     assert!(compressed < plain + (16 << 20), "{} and {} MiB", compressed >> 20, plain >> 20);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "scenario"]
+fn scenario_twenty_huge_submits_stay_within_the_memory_limit() {
+    const SENT_MIB: usize = 40;
+    let server = Server::builder().env("DULSE_MEMORY_LIMIT", "128MB").start();
+    assign(&server);
+    let file_bytes = status_bytes(&server, "RssFile");
+    let piece = body(1, 1 << 20);
+    let host = server.master_url().replace("http://", "");
+    // Each upload gets into its second chunk, after which it takes no more.
+    let upload = || {
+        let mut stream = TcpStream::connect(&host).unwrap();
+        write!(
+            stream,
+            "POST /submit HTTP/1.1\r\nHost: {host}\r\nContent-Type: multipart/form-data; boundary=b0undary\r\n\
+             Content-Length: {}\r\n\r\n--b0undary\r\nContent-Disposition: form-data; name=file; filename=a\r\n\r\n",
+            257 << 20
+        )
+        .unwrap();
+        // A busy server may evict an upload.
+        (0..SENT_MIB).take_while(|_| stream.write_all(&piece).is_ok()).count()
+    };
+    let sent_mib: usize = std::thread::scope(|scope| {
+        let uploads: Vec<_> = (0..20).map(|_| scope.spawn(upload)).collect();
+        uploads.into_iter().map(|upload| upload.join().unwrap()).sum()
+    });
+    assert!(sent_mib >= 2 * SENT_MIB, "{sent_mib} MiB were sent");
+    // The kernel can reclaim the program's own pages, of which a debug build has many.
+    let peak_bytes =
+        status_bytes(&server, "VmHWM") - file_bytes.max(status_bytes(&server, "RssFile"));
+    assert!(peak_bytes < 96 << 20, "{} MiB", peak_bytes >> 20);
+}

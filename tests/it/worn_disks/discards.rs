@@ -144,7 +144,7 @@ fn scenario_a_verification_goes_before_a_requested_scrub() {
     }
     cluster.servers[0].slow_down_scrubs();
     cluster.restart(0, Ending::Stop);
-    large.verify(&cluster).unwrap();
+    large.await_members(&cluster).unwrap();
     let mut scrub = cluster.spawn(&large.scrub_words());
     large.expect(&cluster, "the scrub has begun", || {
         let status = crate::http::get(&format!("http://{}/metrics", cluster.address(0))).text();

@@ -53,7 +53,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         predates_marks: !context.tokens.has_marks(),
         redundant_volumes: context.redundancy.volumes(),
         is_beside_master: context.is_beside_master,
-        file_systems: dirs().map(|dir| dir.pool_id()).collect(),
+        file_systems: dirs().map(|dir| dir.space().pool_id()).collect(),
         boot_id: BOOT_ID.clone(),
         free_bytes: dirs().map(|dir| dir.free_bytes()).collect(),
         disks: dirs()

@@ -204,11 +204,6 @@ impl DataDir {
         self.space.device()
     }
 
-    /// Identifies the disks that hold the directory. Subvolumes and datasets of one pool share it.
-    pub(crate) fn pool_id(&self) -> u64 {
-        self.space.pool_id()
-    }
-
     /// The server and the cluster that own the directory.
     pub fn identity(&self) -> Identity {
         self.identity.lock().identity

@@ -9,7 +9,7 @@ use dulse_shared::{
     wire::{Condition, Epoch},
 };
 
-use super::volume::Volume;
+use super::{base::is_converting, log::WriteError, volume::Volume};
 use crate::{config::check_volume_size_limit, disk::NoSpace, format::OffsetWidth};
 
 /// The maximum by which a full volume may exceed its size limit. This is the default size of the
@@ -83,6 +83,21 @@ pub(crate) fn pause_uploads(volume: &Volume, length: Duration) {
 
 pub(super) fn are_uploads_paused(volume: &Volume) -> bool {
     volume.uploads_paused_until.lock().is_some_and(|until| volume.clock().boot() < until)
+}
+
+/// Fails while the volume would refuse to replace one of its needles, which even a coded one can.
+pub(crate) fn check_takes_replacements(volume: &Volume) -> Result<(), WriteError> {
+    let condition = volume.condition();
+    let obstacle = if !condition.takes_begun_uploads() {
+        condition
+    } else if is_converting(&volume.config()) {
+        Condition::Full
+    } else if are_uploads_paused(volume) || volume.dir.is_exhausted() {
+        Condition::NoRoom
+    } else {
+        return Ok(());
+    };
+    Err(volume.refusal(obstacle).into())
 }
 
 #[cfg(test)]

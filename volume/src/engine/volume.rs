@@ -367,7 +367,7 @@ pub(crate) fn report_in(volume: &Volume, surroundings: Surroundings) -> VolumeRe
         placement: config.placement,
         ttl: volume.ttl(),
         disk: volume.dir.disk().clone(),
-        device: volume.dir.pool_id(),
+        device: volume.dir.space().pool_id(),
         epoch: config.epoch,
         size_bytes: size_bytes.max(*volume.arrived_bytes.read()),
         live_needles: counters.live_needles,

@@ -35,6 +35,6 @@ pub use needle::{
     NewNeedle, Record, TOMBSTONE_LEN, Tail, Version, encode_tombstone, record_len,
 };
 pub use offset::{Offset, OffsetWidth};
-pub(crate) use own_pairs::{mark_chunk, split_pairs};
+pub(crate) use own_pairs::{DraftMark, mark_chunk, split_pairs};
 pub(crate) use stamp::{are_counts, had_at_most_uncommitted, stamp_after};
 pub use superblock::{SUPERBLOCK_LEN, Superblock};

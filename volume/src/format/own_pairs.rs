@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use dulse_shared::protocol::chunk_mark::UploadId;
 
-use super::MAX_PAIRS_LEN;
+use super::{MAX_PAIRS_LEN, NeedleMeta};
 
 /// One of dulse's pairs, as the text that begins a JSON object with that pair first.
 #[derive(Clone, Copy)]
@@ -18,6 +18,7 @@ impl OwnPair {
     pub(super) const BLOCKS: Self = Self(br#"{"dulse:blocks":""#);
     pub(super) const GZIP: Self = Self(br#"{"dulse:gzip":""#);
     const CHUNK: Self = Self(br#"{"dulse:chunk":""#);
+    const DRAFT: Self = Self(br#"{"dulse:draft":""#);
 
     /// Inserts the pair as the first member of `pairs`, which is empty or a non-empty JSON object.
     /// Returns `false`, and changes nothing, if the pairs would exceed their limit.
@@ -53,6 +54,35 @@ pub(crate) fn mark_chunk(pairs: &mut Bytes, upload: UploadId) -> bool {
     OwnPair::CHUNK.add_to(pairs, &upload.to_string())
 }
 
+/// The mark of a *draft*: the manifest of an upload that has not finished. A draft is no file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct DraftMark {
+    /// The length that the file will have.
+    pub(crate) length: u64,
+    /// The id that the upload's chunks carry.
+    pub(crate) upload: UploadId,
+}
+
+impl DraftMark {
+    /// Adds the mark, after which no pair may be added. Returns `false` if the pairs would exceed
+    /// their limit.
+    pub(crate) fn add_to(self, pairs: &mut Bytes) -> bool {
+        OwnPair::DRAFT.add_to(pairs, &format!("{}/{}", self.length, self.upload))
+    }
+
+    pub(crate) fn remove_from(pairs: &mut Bytes) -> Option<Self> {
+        let value = OwnPair::DRAFT.remove_from(pairs)?;
+        let (length, upload) = str::from_utf8(&value).ok()?.split_once('/')?;
+        Some(Self { length: length.parse().ok()?, upload: upload.parse().ok()? })
+    }
+}
+
+impl NeedleMeta {
+    pub(crate) fn is_draft(&self) -> bool {
+        self.is_chunk_manifest && self.pairs.starts_with(OwnPair::DRAFT.0)
+    }
+}
+
 /// Splits stored pairs into the uploader's own and the mark of a chunk. Anything but an object of strings
 /// has neither.
 pub(crate) fn split_pairs(pairs: &[u8]) -> (BTreeMap<String, String>, Option<UploadId>) {
@@ -64,6 +94,17 @@ pub(crate) fn split_pairs(pairs: &[u8]) -> (BTreeMap<String, String>, Option<Upl
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mark_of_a_draft_keeps_its_format() {
+        let stored = include_str!("../../../tests/fixtures/draft-1.json").trim_end();
+        let mark = DraftMark { length: 5_000_000_000, upload: "00c0ffee12345678".parse().unwrap() };
+        let mut pairs = Bytes::from_static(br#"{"Color":"red"}"#);
+        assert!(mark.add_to(&mut pairs));
+        assert_eq!(pairs, stored);
+        assert_eq!(DraftMark::remove_from(&mut pairs), Some(mark));
+        assert_eq!(pairs, r#"{"Color":"red"}"#);
+    }
 
     #[test]
     fn the_mark_of_a_chunk_keeps_its_format() {

@@ -52,7 +52,7 @@ impl ArchivePort {
     /// Reads a needle as it is stored, without following a chunk manifest.
     pub async fn find(&self, fid: Fid) -> Result<Found, Problem> {
         let volume = self.archive.volume(fid.volume).await?;
-        let found = volume.read(fid.key, fid.cookie).await;
+        let found = volume.read(fid.key, fid.cookie).await.and_then(Found::unless_draft);
         let found = found.map_err(|error| problem_of(fid, &error))?;
         if self.caller == Caller::Public && volume.is_s3() && has_s3_pair(&found.meta().pairs) {
             let text = format!(

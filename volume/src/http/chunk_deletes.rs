@@ -5,9 +5,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use axum::{http::Method, response::Response};
+use axum::{
+    http::{Method, request::Parts},
+    response::Response,
+};
 use dulse_shared::{
-    id::{Cookie, Fid, NeedleKey, VolumeId},
+    id::{Cookie, Fid, NeedleKey, Ts, VolumeId},
     wire::{Code, DeleteResponse, Problem},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,11 +32,13 @@ const DELETED_AT_ONCE: usize = 8;
 /// How long the response waits for the deletes of the chunks, which then go on without it.
 const CHUNKS_WAIT: Duration = Duration::from_secs(10);
 
-/// Deletes the manifest `own`, whose `lock` is held, and then its `chunks`. Returns the manifest's size.
+/// Deletes the manifest `own`, whose `lock` is held, and then its `chunks`. Returns the manifest's size. With a
+/// `stamp`, only that version of the manifest is deleted.
 pub(super) async fn delete_file(
     port: &PublicPort,
     volume: Arc<Volume>,
     own: Fid,
+    stamp: Option<Ts>,
     mut chunks: Vec<Fid>,
     lock: ManifestLock,
 ) -> Result<u64, Problem> {
@@ -49,7 +54,10 @@ pub(super) async fn delete_file(
     // The task outlives a client that goes away.
     port.settings.tasks.clone().spawn_contained(async move {
         let _until_the_end = (lock, ending, port.settings.links.begin_write());
-        let deleted = writer::delete(&volume, own.key, own.cookie).await;
+        let deleted = match stamp {
+            Some(stamp) => writer::delete_version(&volume, own.key, own.cookie, stamp).await,
+            None => writer::delete(&volume, own.key, own.cookie).await,
+        };
         let is_deleted = deleted.is_ok();
         drop(committed.send(deleted));
         if is_deleted {
@@ -85,9 +93,14 @@ async fn delete_chunks(port: &PublicPort, own: Fid, chunks: Vec<Fid>) {
 }
 
 /// A chunk that is already gone is not an error.
-async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), String> {
+pub(super) async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), String> {
     let request = request(Method::DELETE, fid, port.settings.tokens.write.as_ref(), &port);
-    let response = match ask(port, request.map_err(|error| error.to_string())?).await {
+    send_delete(port, request.map_err(|error| error.to_string())?).await
+}
+
+/// Sends a DELETE through this server's routes. A needle that is already gone is not an error.
+pub(super) async fn send_delete(port: PublicPort, request: Parts) -> Result<(), String> {
+    let response = match ask(port, request).await {
         Ok(response) => response,
         // The chunk was deleted with its volume.
         Err(problem) if problem.code == Code::VolumeNotFound => return Ok(()),

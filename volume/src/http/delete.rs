@@ -27,13 +27,16 @@ use super::{
     write::refuse_replica_traffic,
 };
 use crate::{
-    engine::volume::Volume,
+    engine::{log::WriteError, volume::Volume},
     io::{
         large_needle::LargeNeedle,
         reader::{ReadError, read_ends},
         writer,
     },
 };
+
+/// The flag by which a reminder deletes a fid only if its upload has not finished.
+pub(super) const ONLY_DRAFT: &str = "onlyDraft";
 
 /// Deletes the needle that the path names. If it is a chunk manifest, then deletes the chunks that
 /// it lists.
@@ -55,13 +58,15 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     if let Err(problem) = check_cookie(copy.as_ref(), path.fid) {
         return refused(problem);
     }
-    let deleted =
-        if !query.wants_raw_manifest()? && manifest_at(&volume, path.fid, copy).await?.is_some() {
-            delete_chunked(state, volume, path.fid).await
-        } else {
-            let deleted = writer::delete(&volume, path.fid.key, path.fid.cookie).await;
-            deleted.map_err(|error| write_problem(path.fid, &error))
-        };
+    let deleted = if query.is_true(ONLY_DRAFT) {
+        delete_draft(state, volume, path.fid).await
+    } else if !query.wants_raw_manifest()? && manifest_at(&volume, path.fid, copy).await?.is_some()
+    {
+        delete_chunked(state, volume, path.fid).await
+    } else {
+        let deleted = writer::delete(&volume, path.fid.key, path.fid.cookie).await;
+        deleted.map_err(|error| write_problem(path.fid, &error))
+    };
     match deleted {
         Ok(size) => Ok((StatusCode::ACCEPTED, Json(DeleteResponse { size })).into_response()),
         Err(problem) => refused(problem),
@@ -76,7 +81,28 @@ async fn delete_chunked(state: &PublicPort, volume: Arc<Volume>, fid: Fid) -> Re
         Some(needle) => manifest::listed_fids(needle).await?,
         None => Vec::new(),
     };
-    chunk_deletes::delete_file(state, volume, fid, chunks, lock).await
+    chunk_deletes::delete_file(state, volume, fid, None, chunks, lock).await
+}
+
+async fn delete_draft(state: &PublicPort, volume: Arc<Volume>, fid: Fid) -> Result<u64, Problem> {
+    let lock = state.manifest_locks.lock(fid).await;
+    // Only a volume that takes deletes is known to be current.
+    volume.check_takes_deletes().map_err(|refusal| write_problem(fid, &refusal.into()))?;
+    let copy = intact_copy(state, &volume, fid).await?;
+    let draft = manifest_at(&volume, fid, copy).await?.filter(|it| it.meta().is_draft());
+    let draft = draft.ok_or_else(|| write_problem(fid, &WriteError::NotFound))?;
+    let stamp = draft.version().ts;
+    if volume.clock().wall_secs() < stamp.0 / 1_000_000_000 + super::tus::GRACE_SECS {
+        return Err(Problem::new(Code::NotReady, "the upload was written to lately"));
+    }
+    let chunks = manifest::listed_fids(draft).await?;
+    chunk_deletes::delete_file(state, volume, fid, Some(stamp), chunks, lock).await.map_err(
+        |problem| {
+            let code = if problem.code == Code::NotFound { Code::NotReady } else { problem.code };
+            // The draft has changed meanwhile, and its successor may be a draft too.
+            Problem { code, ..problem }
+        },
+    )
 }
 
 /// The needle, if it is a manifest. Another replica's `copy` stands for a damaged record.

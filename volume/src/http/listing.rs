@@ -31,7 +31,7 @@ use crate::{
         records::{Described, NeedleVisitor, describe_live},
         volume::Volume,
     },
-    format::{BlockChecksums, GzipTable, NeedleMeta, split_pairs},
+    format::{BlockChecksums, DraftMark, GzipTable, NeedleMeta, split_pairs},
     maintenance::Maintenance,
     replica::Reads,
 };
@@ -157,6 +157,7 @@ pub(super) fn version_of(volume: VolumeId, needle: Described) -> io::Result<Vers
         // An invalid manifest is listed as the needle that it is.
         manifest = Manifest::parse(&meta, &data).ok();
     }
+    let draft_of = DraftMark::remove_from(&mut meta.pairs).map(|mark| mark.upload);
     BlockChecksums::remove_from(&mut meta.pairs);
     let table = GzipTable::remove_from(&mut meta, data_len).map_err(io::Error::other)?;
     let (mut size, checksum) =
@@ -176,6 +177,7 @@ pub(super) fn version_of(volume: VolumeId, needle: Described) -> io::Result<Vers
         metadata,
         chunks,
         chunk_of,
+        draft_of,
         is_late: false,
     };
     Ok(Version { needle, checksum, body_bytes })

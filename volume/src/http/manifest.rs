@@ -90,6 +90,10 @@ impl Manifest {
         self.chunks.last().map_or(0, |last| last.offset + last.size)
     }
 
+    pub(super) fn chunks(&self) -> &[Chunk] {
+        &self.chunks
+    }
+
     /// The fids of the chunks, in order.
     pub(super) fn fids(&self) -> Vec<Fid> {
         self.chunks.iter().map(|chunk| chunk.fid).collect()
@@ -117,7 +121,7 @@ impl Manifest {
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<S> {
         let first = self.chunks.partition_point(|chunk| chunk.offset + chunk.size <= range.start);
         let wanted = self.chunks[first..].iter().take_while(|chunk| chunk.offset < range.end);
-        let wanted: Vec<_> = wanted.map(|chunk| Chunk { ..*chunk }).collect();
+        let wanted: Vec<_> = wanted.copied().collect();
         // Count the chunk list as response memory, because a stalled client keeps it alive.
         let held = ResponseMemory::new(size_of_val(&wanted[..]));
         let source = source.clone();
@@ -137,6 +141,7 @@ impl Manifest {
 pub(super) fn code_of(error: &io::Error) -> Code {
     match error.kind() {
         io::ErrorKind::InvalidData => Code::Corrupt,
+        io::ErrorKind::PermissionDenied => Code::Forbidden,
         _ if error.get_ref().is_some_and(|cause| cause.is::<ChunkGone>()) => Code::NotFound,
         _ => Code::VolumeUnavailable,
     }
@@ -146,7 +151,7 @@ pub(super) fn code_of(error: &io::Error) -> Code {
 #[error("chunk {0} of this file has expired or was deleted")]
 struct ChunkGone(Fid);
 
-async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
+pub(super) async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
     if needle.data_len() > MAX_STORED_BYTES as u64 {
         return Err(too_long());
     }
@@ -194,6 +199,7 @@ async fn read_chunk(
         let kind = match code {
             Some(Code::NotFound | Code::VolumeNotFound) => return io::Error::other(ChunkGone(fid)),
             Some(Code::Corrupt) => io::ErrorKind::InvalidData,
+            Some(Code::Unauthorized) => io::ErrorKind::PermissionDenied,
             _ => io::ErrorKind::Other,
         };
         io::Error::new(kind, format!("chunk {fid} cannot be read: {why}"))

@@ -23,7 +23,7 @@ use crate::io::{blocking::on_blocking_pool, gunzip, reader::WHOLE_BODY_BYTES};
 /// The maximum size of an uploaded chunk manifest, which fits about 15,000 chunks. A needle of this
 /// size is still read in one piece.
 const MAX_MANIFEST_BYTES: usize = WHOLE_BODY_BYTES as usize;
-const CHECKED_AT_ONCE: usize = 16;
+pub(super) const CHECKED_AT_ONCE: usize = 16;
 /// The time limit for checking that a manifest's chunks exist. It is well below the 15 s that a
 /// server waits for a forwarded write.
 const CHECK_LIMIT: Duration = Duration::from_secs(5);
@@ -91,14 +91,14 @@ async fn parse<T: Send + 'static>(
 }
 
 /// What a HEAD request has shown of a chunk.
-enum Probed {
+pub(super) enum Probed {
     Exists { size: Option<u64> },
     Missing,
     Forbidden,
     Unknown,
 }
 
-async fn probe(port: PublicPort, fid: Fid) -> Result<Probed, Problem> {
+pub(super) async fn probe(port: PublicPort, fid: Fid) -> Result<Probed, Problem> {
     let request = manifest::request(Method::HEAD, fid, port.settings.tokens.read.as_ref(), &port);
     let request = request.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let response = match manifest::ask(port, request).await {

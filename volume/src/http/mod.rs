@@ -34,6 +34,7 @@ mod pair_headers;
 #[cfg(test)]
 mod properties;
 mod read;
+mod read_access;
 mod read_retry;
 mod replaced;
 mod responder;
@@ -51,6 +52,7 @@ mod tests;
 mod thumbnail;
 mod tokens;
 mod trust;
+mod tus;
 mod undelete;
 mod upload;
 mod write;

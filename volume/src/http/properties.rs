@@ -26,7 +26,7 @@ use super::{
     content_headers, manifest_json,
     query::Query,
     tests::edited,
-    upload::{UploadBudget, pairs, receive},
+    upload::{UploadBudget, receive},
 };
 use crate::{
     disk::test_dir,
@@ -161,7 +161,7 @@ proptest! {
                 prop_assert_eq!(problem.code, Code::BadRequest);
             }
         }
-        prop_assert_eq!(pairs(&headers).is_empty(), !headers.contains_key("seaweed-owner"));
+        prop_assert_eq!(dulse_shared::form::Metadata::of(&headers).is_empty(), !headers.contains_key("seaweed-owner"));
         let query = String::from_utf8_lossy(&query);
         let query = Query::new(Some(&query));
         let is_given = query.value("cm").is_some_and(|value| !value.is_empty());

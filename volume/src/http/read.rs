@@ -21,10 +21,11 @@ use super::{
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
+    read_access,
     read_retry::read_around_stale_replica,
     responder::Responder,
     s3_guard::S3Guard,
-    source::NeedleSource,
+    source::{NeedleSource, PublicManifest},
     state::PublicPort,
     thumbnail,
 };
@@ -44,6 +45,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
+    read_access::check_volume(state, request, &volume)?;
     let key = path.fid.key;
     let cookie = path.fid.cookie;
     let options = ReadOptions {
@@ -78,11 +80,20 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         let text = "readDeleted is not supported: bring the file back with `dulse undelete`";
         return Err(Problem::new(Code::BadRequest, text));
     }
-    let found = found.map_err(|error| read_problem(path.fid, &error))?;
+    let found =
+        found.and_then(Found::unless_draft).map_err(|error| read_problem(path.fid, &error))?;
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
         guard.check_stored(found.meta())?;
     }
-    let mut response = serve_found(state, request, path, found, wants_raw_manifest).await?;
+    let mut response = if found.meta().is_chunk_manifest
+        && state.caller == Caller::Public
+        && read_access::is_listed(state, &volume)
+    {
+        let source = Box::new(PublicManifest(state.clone()));
+        Box::pin(serve_found(&*source, request, path, found, wants_raw_manifest)).await?
+    } else {
+        serve_found(state, request, path, found, wants_raw_manifest).await?
+    };
     if charset::is_missing(request, &response) {
         charset::add_utf8(response.headers_mut());
     }

@@ -26,11 +26,11 @@ use futures_util::FutureExt;
 use super::{
     audience, changes, delete,
     epoch_change::{self, EpochWait, FailedWrite},
-    forward, hung_disk, link, pages, read,
+    forward, hung_disk, link, pages, read, read_access,
     read_retry::{self, read_around_failover},
     state::{HttpSettings, PublicPort},
     tokens::{check_token, with_new_token},
-    trust, write,
+    trust, tus, write,
 };
 
 impl Answer for PublicPort {
@@ -50,8 +50,9 @@ impl PublicPort {
         } else {
             routed.unwrap_or_else(Problem::into_response)
         };
+        tus::add_headers(&parts, response.headers_mut());
         if self.caller == Caller::Public {
-            audience::set(self, &parts, response.headers_mut());
+            audience::set(self, &parts, &mut response);
         }
         response
     }
@@ -83,13 +84,16 @@ async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Re
         return Box::pin(changes::serve(state, request)).await;
     }
     let begun = state.settings.clock.boot();
+    let is_tus = state.caller != Caller::Gateway && tus::is_tus(request);
     let permitted = match state.caller {
         Caller::Gateway => Ok(()),
         _ if state.s3_only => Err(fid_api_closed()),
+        _ if is_tus => tus::authorize(state, request),
         Caller::Trusted => link::attach(state, request).map(drop),
         Caller::Public => check_public(state, request),
     };
     let mut response = match permitted.and_then(|()| state.settings.masters.require_accepted()) {
+        Ok(()) if is_tus => Box::pin(tus::serve(state, request, body)).await,
         Ok(()) if is_write(&request.method) && trust::is_untrusted(state) => {
             Box::pin(change_as_client(state, request, body)).await
         }
@@ -111,6 +115,9 @@ async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Re
 fn check_public(state: &PublicPort, request: &mut Parts) -> Result<(), Problem> {
     refuse_master_route(state, request)?;
     state.settings.masters.access.require_protections(request.method.is_safe())?;
+    if request.method.is_safe() {
+        return read_access::admit(state, request);
+    }
     if link::attach(state, request)? { Ok(()) } else { check_token(state, request) }
 }
 

@@ -9,13 +9,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::http::HeaderMap;
 use dulse_shared::{
+    form::Metadata,
     id::Fid,
     net::gateway::{Caller, PLAIN_KEY_BIT},
     wire::{Code, Problem},
 };
 use serde::de::IgnoredAny;
 
-use super::{error::read_problem, state::PublicPort, upload};
+use super::{error::read_problem, state::PublicPort};
 use crate::{
     engine::volume::Volume,
     format::NeedleMeta,
@@ -55,7 +56,7 @@ impl<'a> S3Guard<'a> {
         headers: &HeaderMap,
         copy: Option<&LargeNeedle>,
     ) -> Result<(), Problem> {
-        if has_s3_pair(&upload::pairs(headers)) {
+        if has_s3_pair(&Metadata::of(headers).to_pairs()) {
             return Err(self.refusal("the header Seaweed-S3 is reserved in the collection s3"));
         }
         self.check_change(copy).await.map_err(|problem| match problem.code {

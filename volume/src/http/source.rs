@@ -14,7 +14,7 @@ use dulse_shared::{
 };
 use futures_util::{future::BoxFuture, stream::BoxStream};
 
-use super::{failover::stream_needle, manifest, state::PublicPort};
+use super::{failover::stream_needle, manifest, read_access::PublicOnly, state::PublicPort};
 use crate::io::large_needle::LargeNeedle;
 
 pub(super) type DataStream = BoxStream<'static, io::Result<Bytes>>;
@@ -57,6 +57,38 @@ impl NeedleSource for PublicPort {
                 .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
             request.headers.extend(headers);
             manifest::ask(self, request).await
+        })
+    }
+}
+
+/// The source for a manifest in a public collection. It signs nothing, so a manifest cannot publish
+/// a private file by listing it.
+#[derive(Clone)]
+pub(super) struct PublicManifest(pub(super) PublicPort);
+
+impl NeedleSource for PublicManifest {
+    fn stream(
+        &self,
+        fid: Fid,
+        needle: LargeNeedle,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'_, Result<DataStream, Problem>> {
+        self.0.stream(fid, needle, range)
+    }
+
+    fn read_chunk(
+        self,
+        fid: Fid,
+        headers: HeaderMap,
+    ) -> BoxFuture<'static, Result<Response, Problem>> {
+        Box::pin(async move {
+            let mut request = manifest::unsigned_request(Method::GET, fid)
+                .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+            request.headers = headers;
+            request
+                .extensions
+                .insert(PublicOnly(Problem::new(Code::Unauthorized, "it is private")));
+            manifest::ask(self.0, request).await
         })
     }
 }

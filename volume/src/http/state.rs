@@ -21,7 +21,7 @@ use dulse_shared::{
 
 use super::{
     directory::ServerDirectory, holders::HolderCache, manifest_locks::ManifestLocks, small_reads,
-    startup::Startup, upload::UploadBudget,
+    startup::Startup, tus::end_abandoned_uploads, upload::UploadBudget,
 };
 use crate::{
     cluster::masters::Masters,
@@ -127,6 +127,13 @@ impl PublicPort {
             s3_only: false,
             feed_token: None,
         }
+    }
+
+    /// Starts the background work of the port.
+    pub(crate) fn spawn_loops(&self) {
+        let tasks = &self.settings.tasks;
+        tasks.spawn_loop("server directory", self.clone().follow_directory());
+        tasks.spawn_loop("abandoned uploads", end_abandoned_uploads(self.clone()));
     }
 
     pub(crate) fn with_compression(self, compresses: bool) -> Self {

@@ -105,7 +105,7 @@ async fn store(
     if let Err(problem) = check_access(state, &volume, path.fid, request).await {
         return Err(failed(problem, Some(upload.data)));
     }
-    let mut meta = options.meta(&upload, &request.headers, &volume)?;
+    let mut meta = options.meta(&upload, request, &volume)?;
     upload.checksums.add_to(&mut meta.pairs);
     if state.caller == Caller::Gateway {
         meta = stored_copy::accept(&request.headers, &upload, meta)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, request::Parts};
+use axum::http::request::Parts;
 use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
@@ -11,13 +11,7 @@ use dulse_shared::{
     wire::{Code, FeatureLevel, Problem},
 };
 
-use super::{
-    link,
-    query::Query,
-    state::PublicPort,
-    trust,
-    upload::{self, Upload},
-};
+use super::{link, query::Query, state::PublicPort, trust, upload::Upload};
 use crate::{
     engine::volume::Volume,
     format::{NeedleMeta, mark_chunk},
@@ -75,10 +69,10 @@ impl Options {
     pub(super) fn meta(
         &self,
         upload: &Upload,
-        headers: &HeaderMap,
+        request: &Parts,
         volume: &Volume,
     ) -> Result<NeedleMeta, Problem> {
-        let mut pairs = upload::pairs(headers);
+        let mut pairs = link::pairs(request, volume)?;
         if self.0.chunk_of.is_some_and(|id| !mark_chunk(&mut pairs, id)) {
             let text = "the Seaweed- headers leave no space for the mark of a chunk: shorten them";
             return Err(Problem::new(Code::BadRequest, text));

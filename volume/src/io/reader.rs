@@ -98,6 +98,11 @@ pub enum Found {
 }
 
 impl Found {
+    /// A draft is no file, so its reader finds nothing.
+    pub(crate) fn unless_draft(self) -> Result<Self, ReadError> {
+        if self.meta().is_draft() { Err(ReadError::NotFound) } else { Ok(self) }
+    }
+
     /// The needle's name, MIME type and other metadata.
     pub fn meta(&self) -> &NeedleMeta {
         match self {

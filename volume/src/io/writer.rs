@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dulse_shared::{
-    id::{Cookie, NeedleKey},
+    id::{Cookie, NeedleKey, Ts},
     protocol::needle_restore::RestoreMode,
     wire::Condition,
 };
@@ -12,11 +12,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     compression::compress,
-    reader::{self, ReadError},
+    reader::{self, Found, ReadError},
     upload_metrics::UploadMetrics,
 };
 use crate::{
     engine::{
+        deleted::stamp_in_log,
         log::{PutCondition, Write, WriteError, Written, enqueue, enqueue_if},
         needle_data::NeedleData,
         volume::Volume,
@@ -54,6 +55,8 @@ pub(crate) enum PutMode {
     Create { is_time_given: bool },
     /// As a restored needle, which a full volume accepts too.
     Restore(PutCondition),
+    /// As the successor of a draft, which a full volume accepts too.
+    Continue(PutCondition),
 }
 
 /// The settings of one put.
@@ -92,6 +95,7 @@ impl Put {
                 }
                 self.append(volume, needle, Some(condition)).await
             }
+            PutMode::Continue(condition) => self.append(volume, needle, Some(condition)).await,
         }
     }
 
@@ -129,7 +133,9 @@ impl Put {
     ) -> Result<PutOutcome, WriteError> {
         needle.body_size()?;
         let condition = volume.condition();
-        if !matches!(self.mode, PutMode::Restore(_)) && !condition.takes_begun_uploads() {
+        if !matches!(self.mode, PutMode::Restore(_) | PutMode::Continue(_))
+            && !condition.takes_begun_uploads()
+        {
             return Err(volume.refusal(condition).into());
         }
         let received_bytes = needle.data.data_len();
@@ -182,7 +188,7 @@ pub(crate) async fn prepare_restore(
         RestoreMode::Missing => {
             seen.is_none()
                 || matches!(
-                    reader::read_needle(volume, key, cookie).await,
+                    reader::read_needle(volume, key, cookie).await.and_then(Found::unless_draft),
                     Err(ReadError::NotFound)
                 )
         }
@@ -199,7 +205,22 @@ pub async fn delete(
     key: NeedleKey,
     cookie: Cookie,
 ) -> Result<u64, WriteError> {
-    match enqueue(volume, Write::Delete { key, cookie }).await? {
+    commit_delete(volume, Write::Delete { key, cookie }).await
+}
+
+/// Like [`delete`], only if the needle is still the version with this stamp.
+pub(crate) async fn delete_version(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    cookie: Cookie,
+    stamp: Ts,
+) -> Result<u64, WriteError> {
+    let written = stamp_in_log(&volume.locate(key).ok_or(WriteError::NotFound)?, stamp);
+    commit_delete(volume, Write::Expire { key, cookie, written }).await
+}
+
+async fn commit_delete(volume: &Arc<Volume>, write: Write) -> Result<u64, WriteError> {
+    match enqueue(volume, write).await? {
         Written::Deleted { body_bytes } => Ok(body_bytes),
         Written::Stored => Err(WriteError::Unknown(volume.id())),
     }

@@ -263,6 +263,9 @@ impl Export<'_> {
         needle: &Needle,
         into: &Path,
     ) -> Result<(), OfflineError> {
+        if needle.meta.is_draft() {
+            return Ok(());
+        }
         let expires_at = needle.meta.expires_at_secs(needle.ts);
         if expires_at.is_some_and(|expires_at| expires_at <= self.now_secs) {
             self.report.expired += 1;

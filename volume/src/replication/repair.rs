@@ -181,7 +181,8 @@ async fn repair_needle(
     for other in others {
         let repaired = async {
             let record = Arc::new(fetch_from(replicator, &other, volume, bad, successor).await?);
-            let (here, copy) = (volume.clone(), record.clone());
+            let here = volume.clone();
+            let copy = record.clone();
             let written = on_blocking_pool(move || repair_record(&here, &bad, &copy)).await;
             if let Err(error) = &written
                 && error.raw_os_error().is_some()

@@ -146,7 +146,7 @@ async fn bad_uploads_store_nothing() {
         (server.request(Method::PUT, "/3,01637037d6?type=replicate").body("x"), 400, "bad_request"),
         (server.request(Method::PUT, "/99,01637037d6").body("x"), 503, "volume_unavailable"),
         (server.request(Method::PUT, "/3,nothex").body("x"), 400, "bad_fid"),
-        (server.request(Method::PATCH, FID).body("x"), 400, "bad_request"),
+        (server.request(Method::PATCH, FID).body("x"), 401, "unauthorized"),
     ] {
         let answer = server.send(request).await;
         assert_eq!((answer.status.as_u16(), answer.code().as_str()), (status, code));
@@ -195,7 +195,10 @@ async fn responses_have_cors_headers() {
     let options = server.request(Method::OPTIONS, FID).header("origin", "http://a.example");
     let answer = server.send(options).await;
     assert_eq!(answer.status, StatusCode::OK);
-    assert_eq!(answer.header("access-control-allow-methods"), "PUT, POST, GET, DELETE, OPTIONS");
+    assert_eq!(
+        answer.header("access-control-allow-methods"),
+        "PUT, POST, GET, DELETE, OPTIONS, HEAD, PATCH"
+    );
     assert_eq!(answer.header("access-control-allow-headers"), "*");
     assert_eq!(answer.header("access-control-allow-origin"), "*");
     let answer = server.read_with(FID, "origin", "http://a.example").await;

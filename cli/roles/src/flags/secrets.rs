@@ -11,6 +11,7 @@ use std::{
 };
 
 use clap::Args;
+use dulse_shared::id::Collection;
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -22,6 +23,7 @@ use dulse_shared::{
     shell::ShellCommand,
     text_file,
 };
+use std::sync::Arc;
 
 use super::paths::unreadable;
 
@@ -89,6 +91,17 @@ pub struct TokenArgs {
     /// File containing the JWT signing key for fid API reads [default: no authentication].
     #[arg(long, value_name = "FILE", env = "DULSE_JWT_READ_SIGNING_KEY_FILE")]
     jwt_read_signing_key_file: Option<PathBuf>,
+    /// Collections whose files anyone may read despite the read key, the same on every server. `/`
+    /// names the default collection.
+    #[arg(
+        long,
+        value_name = "NAMES",
+        env = "DULSE_PUBLIC_COLLECTIONS",
+        value_delimiter = ',',
+        value_parser = public_collection,
+        requires = "jwt_read_signing_key_file"
+    )]
+    public_collections: Vec<Collection>,
 }
 
 impl TokenArgs {
@@ -109,7 +122,17 @@ impl TokenArgs {
                     .to_owned(),
             ));
         }
-        Ok(TokenKeys::new(write.as_deref(), read.as_deref()))
+        let public_collections = Arc::new(self.public_collections.iter().cloned().collect());
+        Ok(TokenKeys { public_collections, ..TokenKeys::new(write.as_deref(), read.as_deref()) })
+    }
+}
+
+/// An empty name is refused, so that a stray comma does not publish the default collection.
+fn public_collection(name: &str) -> Result<Collection, String> {
+    match name.trim() {
+        "" => Err("a name is empty: write / for the default collection".to_owned()),
+        "/" => Ok(Collection::default()),
+        name => name.parse().map_err(|error| format!("{error}")),
     }
 }
 

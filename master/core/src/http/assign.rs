@@ -18,7 +18,7 @@ use super::{
     params::Params,
     render::Reply,
     state::HttpState,
-    upload_links::{LinkRequest, upload_url},
+    upload_links::{LinkRequest, link_url},
 };
 
 /// Serves `/dir/assign`. Takes the parameters `count`, `collection`, `replication`, `ttl`, `disk`,
@@ -39,7 +39,7 @@ pub(super) async fn assign(State(state): State<HttpState>, request: Request) -> 
     if caller == Caller::Gateway {
         wanted.local_server = params.value("near").map(str::to_owned);
     }
-    let link = LinkRequest::parse(&state, &params, &wanted)?;
+    let link = LinkRequest::parse(&state, &params, &head.headers, &wanted)?;
     require_known_servers(&state, &params)?;
     let assignment = state.assign(caller, &wanted, &[]).await?;
     let now_secs = state.cluster.clock.wall_secs();
@@ -56,11 +56,8 @@ pub(super) async fn assign(State(state): State<HttpState>, request: Request) -> 
         Caller::Public | Caller::Trusted => for_client(&assignment.place, &head.headers),
         Caller::Gateway => for_client(&assignment.place, &HeaderMap::new()),
     };
-    let upload_url = if is_link {
-        upload_url(&state, &public_url, assignment.fid, &auth)
-    } else {
-        String::new()
-    };
+    let upload_url =
+        if is_link { link_url(&state, &public_url, assignment.fid, &auth) } else { String::new() };
     let body = AssignResponse {
         fid: assignment.fid,
         url,

@@ -45,7 +45,7 @@ async fn respond(
     let is_reported =
         heartbeat.warnings.iter().any(|it| it.code == FindingCode::OtherAccess.as_str());
     if !heartbeat.access.is_empty() && heartbeat.access != state.access && !is_reported {
-        let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
+        let sentence = "the --jwt-*, --public-collections, --tls-* or --s3-only settings differ from this master's, so \
                         clients may be rejected or admitted without a token, and an empty server \
                         gets no volumes: use the same settings on all servers";
         heartbeat.warnings.push(FindingCode::OtherAccess.warning(sentence));

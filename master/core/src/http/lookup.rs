@@ -18,8 +18,8 @@ use dulse_shared::{
         token::{TokenKeys, bearer},
     },
     wire::{
-        Code, Epoch, FindingCode, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup,
-        Problem, route,
+        Code, DownloadLinkResponse, Epoch, FindingCode, Location, LookupResponse, Neighbour,
+        PeerLocation, PeerLookup, Problem, route,
     },
 };
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -27,9 +27,11 @@ use serde::Serialize;
 
 use super::{
     client_location::for_client,
+    download_links,
     params::Params,
     render::{JsonReply, Reply, no_route},
     state::HttpState,
+    upload_links::link_url,
 };
 use crate::{
     assign::has_detour,
@@ -65,24 +67,32 @@ struct VerboseLocation {
     rack: String,
 }
 
-/// Returns the live members of `volumeId` (a number or a whole fid) or `fileId`, shuffled.
+/// Returns the live members of `volumeId` (a number or a whole fid) or `fileId`, shuffled. With `expires`,
+/// returns a download link instead.
 pub(super) async fn lookup(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let id = volume_of(subject(&params)?)?;
+    let link = download_links::sign(&state, &head, &params)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let volume = available(&state.cluster, &layouts, id)?;
     let mut holders: Vec<&ServerLocation> = volume.holders.iter().map(AsRef::as_ref).collect();
     holders.shuffle(&mut rand::rng());
+    let lookup = || LookupResponse {
+        volume_id: id.to_string(),
+        locations: holders.iter().map(|place| for_client(place, &head.headers)).collect(),
+    };
+    if let Some((fid, token)) = link {
+        let lookup = lookup();
+        let first = lookup.locations.first().ok_or_else(|| unavailable(&state.cluster, id))?;
+        let download_url = link_url(&state, &first.public_url, fid, &token);
+        return params.reply(&DownloadLinkResponse { lookup, download_url });
+    }
     let auth = token_for(&state, &head, &params)?;
     if params.flag("verbose")? {
         return params.reply(&verbose(id, volume, &holders, &head.headers, auth));
     }
-    let payload = LookupResponse {
-        volume_id: id.to_string(),
-        locations: holders.into_iter().map(|place| for_client(place, &head.headers)).collect(),
-    };
-    let mut response = params.reply(&payload)?;
+    let mut response = params.reply(&lookup())?;
     response.headers_mut().extend(bearer(&auth));
     Ok(response)
 }
@@ -119,7 +129,7 @@ pub(super) async fn peer_locations(
 /// The token of a lookup, or an empty text if it has none. Only a trusted client gets one. Any other
 /// is refused if it has asked for the token, and else gets the locations alone.
 fn token_for(state: &HttpState, head: &Parts, params: &Params) -> Result<String, Problem> {
-    let TokenKeys { write, read } = &state.tokens;
+    let TokenKeys { write, read, .. } = &state.tokens;
     let is_for_read = params.flag("read")?;
     let key = if is_for_read { read } else { write };
     // A volume id alone gets no token.

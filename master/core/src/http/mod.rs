@@ -10,6 +10,7 @@ pub mod client_location;
 pub mod cluster;
 pub mod css;
 pub mod disk_usage;
+mod download_links;
 mod events;
 pub mod fid_writes;
 mod health;

@@ -82,6 +82,11 @@ impl Params {
         self.0.iter().find(|param| param.name.eq_ignore_ascii_case(name))
     }
 
+    /// The names and values of all parameters.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|param| (param.name.as_str(), param.value.as_str()))
+    }
+
     /// The value of a parameter. An empty one counts as absent.
     pub fn value(&self, name: &str) -> Option<&str> {
         Some(self.find(name)?.value.as_str()).filter(|value| !value.is_empty())

@@ -220,7 +220,8 @@ impl Relay {
                 Box::pin(client.call(address, target.request(body, length), limit)).await;
             response.map_err(|error| failure(url, error))
         };
-        let (length, is_small) = (upload.length(), upload.is_small());
+        let length = upload.length();
+        let is_small = upload.is_small();
         let chunks = match upload {
             Upload::Buffered(bytes) => {
                 if let Some(local) = self.local.get().filter(|local| local.url == *address) {

@@ -48,6 +48,9 @@ impl<'a> DiskLiveness<'a> {
     }
 
     pub(crate) fn disk_state(&self) -> DiskState {
-        DiskState { is_slow: self.is_slow(), ..DiskState::new(self.0.pool_id(), self.status()) }
+        DiskState {
+            is_slow: self.is_slow(),
+            ..DiskState::new(self.0.space().pool_id(), self.status())
+        }
     }
 }

@@ -12,7 +12,5 @@ mod versions;
 
 pub(crate) use ended::{EndedVersion, EndedVersions, has_ended_version, newest_stamp};
 pub(crate) use saved_file::{SavedVersions, write_in_spare_space};
-pub(crate) use saving::{
-    SaveError, Saved, check_space, expires_too_soon, is_kept, record_lapse, save,
-};
-pub(crate) use versions::delete_versions;
+pub(crate) use saving::{SaveError, Saved, check_space, is_exempt, is_kept, record_lapse, save};
+pub(crate) use versions::{delete_versions, stamp_in_log};

@@ -54,13 +54,14 @@ pub(crate) fn is_kept(volume: &Volume) -> bool {
         && !volume.collection().is_s3()
 }
 
-/// Whether a version is not kept, because it would outlast its TTL. Periods ignore such versions.
-pub(crate) fn expires_too_soon(volume: &Volume, meta: &NeedleMeta, written: Ts, ended: Ts) -> bool {
+/// Whether a version is not kept, because it is a draft or would outlast its TTL. Periods ignore such versions.
+pub(crate) fn is_exempt(volume: &Volume, meta: &NeedleMeta, written: Ts, ended: Ts) -> bool {
     let retention = &volume.shared.retention;
-    meta.expires_at_secs(written).is_some_and(|at_secs| {
-        !retention.states_periods()
-            || at_secs <= ended.0 / 1_000_000_000 + retention.keep_deleted().as_secs()
-    })
+    meta.is_draft()
+        || meta.expires_at_secs(written).is_some_and(|at_secs| {
+            !retention.states_periods()
+                || at_secs <= ended.0 / 1_000_000_000 + retention.keep_deleted().as_secs()
+        })
 }
 
 /// The earliest end of the versions that this replica must save. `None` if it saves none. Every
@@ -187,7 +188,7 @@ impl Saver<'_> {
         let has_period = self.versions.period_start.is_some();
         let records = &mut self.versions.records;
         let copied = match records.indexed_frame(version.offset, version.key, version.size) {
-            Ok((_, tail)) if expires_too_soon(volume, &tail.meta, tail.ts, ended) => return Ok(()),
+            Ok((_, tail)) if is_exempt(volume, &tail.meta, tail.ts, ended) => return Ok(()),
             Ok((head, _)) => {
                 let writer = match &mut self.writer {
                     Some(writer) => writer,

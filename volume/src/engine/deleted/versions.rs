@@ -7,7 +7,7 @@ use dulse_shared::id::{Fid, NeedleKey, Ts};
 use crate::engine::{
     log::{Write, WriteError, enqueue_all},
     records::RecordReader,
-    volume::Volume,
+    volume::{Located, Volume},
 };
 
 /// Deletes those of the versions that are live. With `expired_at_secs`, it fails unless they have expired
@@ -52,9 +52,13 @@ fn deletion(
     if !expired_at_secs.is_none_or(has_expired) {
         return Err(not_expired(key));
     }
-    // The log knows an erasure-coded version by the stamp 0, because a stub stores no stamps.
+    Ok(Some(Write::Expire { key, cookie, written: stamp_in_log(&live, stamp) }))
+}
+
+/// The log knows an erasure-coded version by the stamp 0, because a stub stores no stamps.
+pub(crate) fn stamp_in_log(live: &Located, stamp: Ts) -> Ts {
     let is_coded = live.dat.stub().is_some_and(|stub| stub.is_in_base(live.offset));
-    Ok(Some(Write::Expire { key, cookie, written: if is_coded { Ts::default() } else { stamp } }))
+    if is_coded { Ts::default() } else { stamp }
 }
 
 fn not_expired(key: NeedleKey) -> io::Error {

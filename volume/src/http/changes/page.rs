@@ -2,7 +2,7 @@
 //! the log.
 //!
 //! The log continues from where the listing began, so it repeats whatever changed meanwhile. No
-//! record is ever skipped without an error.
+//! record but a draft is ever skipped without an error.
 
 use std::sync::Arc;
 
@@ -43,6 +43,8 @@ struct Change {
     fid: Fid,
     op: &'static str,
     time_ms: u64,
+    #[serde(skip)]
+    is_draft: bool,
 }
 
 pub(super) enum FeedError {
@@ -87,6 +89,7 @@ pub(super) async fn read(
         time_ms = change.time_ms;
         changes.push(change);
     }
+    changes.retain(|change| !change.is_draft);
     let may_lag = reads != Reads::Committed && log.has_uncommitted;
     let more = listing.is_some() || log.end.next < log.committed || may_lag;
     let cursor = Cursor { cluster, volume: volume.id(), position: log.end, time_ms, listing };
@@ -144,6 +147,7 @@ async fn describe(
         fid: Fid { volume: volume.id(), key, cookie: head.header().cookie },
         op: if located.size == RowSize::Tombstone { "delete" } else { "put" },
         time_ms: tail.ts.0 / 1_000_000,
+        is_draft: tail.meta.is_draft(),
     })
 }
 

@@ -77,7 +77,7 @@ fn internal(error: io::Error) -> Problem {
 fn disks_of(store: &Store) -> io::Result<Vec<DiskSpace>> {
     let mut disks = BTreeMap::new();
     for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
-        let device = dir.pool_id();
+        let device = dir.space().pool_id();
         let available_bytes = dir.space().available_bytes();
         let disk = disks.entry(device).or_insert_with(|| DiskSpace {
             device,

@@ -14,9 +14,7 @@ use dulse_shared::{
 use crate::{
     disk::{DataDir, OpenMode, SavedFile},
     engine::{
-        deleted::{
-            EndedVersion, EndedVersions, SavedVersions, expires_too_soon, is_kept, newest_stamp,
-        },
+        deleted::{EndedVersion, EndedVersions, SavedVersions, is_exempt, is_kept, newest_stamp},
         records::RecordReader,
         volume::Volume,
     },
@@ -131,7 +129,7 @@ impl Searcher {
             }
         }
         let problem = searched.err().map(|error| error.to_string());
-        let device = volume.dir().pool_id();
+        let device = volume.dir().space().pool_id();
         let newest_stamp = newest_stamp(volume);
         self.lines.push(&SearchLine::Member { volume: volume.id(), device, problem, newest_stamp })
     }
@@ -193,7 +191,8 @@ impl Searcher {
             );
             let expiry =
                 needle.as_ref().ok().and_then(|needle| needle.meta.expires_at_secs(needle.ts));
-            if expiry.is_some_and(|at| at <= volume.clock().wall_secs()) {
+            let is_draft = needle.as_ref().is_ok_and(|needle| needle.meta.is_draft());
+            if is_draft || expiry.is_some_and(|at| at <= volume.clock().wall_secs()) {
                 continue;
             }
             match needle.and_then(|needle| version_of(volume.id(), needle)) {
@@ -250,7 +249,7 @@ impl Searcher {
                 return Ok(Ok(()));
             }
             (Origin::Replica(volume), Ok(needle))
-                if expires_too_soon(volume, &needle.meta, needle.ts, ended) =>
+                if is_exempt(volume, &needle.meta, needle.ts, ended) =>
             {
                 return Ok(Ok(()));
             }

@@ -67,17 +67,26 @@ impl Pools {
 pub(super) enum SizeLimit {
     OfNeedle(u64),
     OfLink(u64),
+    /// That of a needle, under a link that permits more by tus.
+    BeyondPut(u64),
 }
 
 impl SizeLimit {
     pub(super) fn bytes(self) -> u64 {
-        let (Self::OfNeedle(bytes) | Self::OfLink(bytes)) = self;
+        let (Self::OfNeedle(bytes) | Self::OfLink(bytes) | Self::BeyondPut(bytes)) = self;
         bytes
     }
 
     pub(super) fn exceeded(self) -> Problem {
         match self {
             Self::OfNeedle(bytes) => too_large(bytes),
+            Self::BeyondPut(bytes) => {
+                let text = format!(
+                    "the upload exceeds {}; nothing was stored: send it to the same link with a tus client",
+                    ByteSize(bytes)
+                );
+                Problem::new(Code::TooLarge, text)
+            }
             Self::OfLink(bytes) => {
                 let text = format!(
                     "the upload exceeds this link's limit of {}; nothing was stored",
@@ -113,9 +122,10 @@ impl UploadBudget {
 
     pub(super) fn limit_for(&self, request: &Parts) -> SizeLimit {
         match request.extensions.get::<UploadLink>() {
-            Some(link) => {
-                SizeLimit::OfLink(link.max_bytes.unwrap_or(u64::MAX).min(self.max_needle_bytes))
+            Some(UploadLink { max_bytes: Some(bytes), .. }) if *bytes > self.max_needle_bytes => {
+                SizeLimit::BeyondPut(self.max_needle_bytes)
             }
+            Some(link) => SizeLimit::OfLink(link.max_bytes.unwrap_or(self.max_needle_bytes)),
             None => SizeLimit::OfNeedle(self.max_needle_bytes),
         }
     }

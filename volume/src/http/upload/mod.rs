@@ -7,12 +7,10 @@
 mod budget;
 mod inspect;
 mod multipart;
-mod pairs;
 mod raw;
 mod receive;
 mod replay;
 
 pub(super) use budget::UploadBudget;
-pub(super) use pairs::pairs;
 pub(super) use receive::{Upload, receive};
 pub(super) use replay::replay;
