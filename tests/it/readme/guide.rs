@@ -23,8 +23,9 @@ const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_co
     site=http://127.0.0.1:8000
     test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
     test "$(status $site/files/$fid)" = 200
-    find /var/cache/nginx-thumbnails -type f | grep .
-    link=http:$(curl -fsS -X POST $site/link | sed 's/.*"uploadUrl":"\([^"]*\)".*/\1/')
+    cached=$(find /var/cache/nginx-thumbnails -type f | sort | grep .)
+    public=$fid
+    link=http:$(curl -fsS -X POST $site/link/image | jq -r .uploadUrl)
     fid=$(basename "${link%\?*}")
     test "$(status -T README.md $site/files/$fid)" = 401
     test "$(status -T README.md "$link")" = 400
@@ -33,12 +34,19 @@ const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_co
     test "$(status -X DELETE "$link")" = 403
     test "$(status -T app.py $site/thumbnails/$fid)" = 403
     curl -fsS $site/files/status | grep uploadUrl    # the application's page
-    curl -fsS $site/files/$fid | cmp - README.md
+    test "$(status $site/files/$fid)" = 401
+    link=http:$(curl -fsS -X POST $site/link/image | jq -r .uploadUrl)
+    fid=$(basename "${link%\?*}")
+    curl -fsS -T docs/pictures/cluster.png -H 'Content-Type: image/png' "$link"
+    curl -fsSL $site/view/$fid | cmp - thumbnail.png
+    test "$(status $site/thumbnails/$fid)" = 401
+    test "$(find /var/cache/nginx-thumbnails -type f | sort)" = "$cached"
+    for _ in $(seq 500); do echo "url = $site/"; done | curl -s -K - | grep -c '429 Too Many'
     # A machine without power neither answers nor refuses.
     python3 -c 'import socket, time; s = socket.create_server(("127.0.0.1", 8079)); time.sleep(50)' &
     sed -i 's/keepalive 16;/server 127.0.0.1:8079; &/' /etc/nginx/conf.d/dulse.conf
     nginx -s reload
-    for _ in 1 2 3 4; do sleep 0.5; curl -fsS --max-time 40 $site/files/$fid | cmp - README.md; done
+    for _ in 1 2 3 4; do sleep 0.5; curl -fsS --max-time 40 $site/files/$public | cmp - docs/pictures/cluster.png; done
     kill $!"#;
 /// Checks that the declared user is confined to its bucket.
 const CHECK_USER: &str = "(AWS_ACCESS_KEY_ID=billing AWS_SECRET_ACCESS_KEY=$(cat billing.secret)

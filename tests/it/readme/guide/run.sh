@@ -26,7 +26,7 @@ create_machine() {
     truncate --size 4G "$1/disk"
     mkfs.ext4 -q -T largefile -J size=4 "$1/disk"
     mount -o loop "$1/disk" /var/lib
-    for path in /var/log /mnt; do
+    for path in /var/cache /var/log /mnt; do
       mount -t tmpfs -o size=8g,mode=755 tmpfs "$path"
     done
     mkdir -p /etc/systemd/system /etc/cron.d /var/lib/nginx /var/log/nginx /mnt/backup
