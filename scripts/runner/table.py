@@ -156,7 +156,13 @@ GROUPS = {
             "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver npm openssl"
         ),
         "browser-trust": Check("checks/browser_trust.py", Small(), "chromedriver nginx"),
-        "upload-link": Check("checks/upload_link.py", Small(), "chromedriver nginx"),
+        "upload-link": Check("checks/upload_link.py", Small(), "chromedriver nginx npm"),
+        "resumable-upload": Check(
+            "checks/resumable_upload.py",
+            DOWNLOAD,
+            "chromedriver nginx npm ffmpeg",
+            requirements="checks/resumable_upload.txt",
+        ),
         "thumbnails": Check(
             "checks/thumbnails/show_thumbnails.py",
             DOWNLOAD,

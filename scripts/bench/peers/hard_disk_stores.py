@@ -77,7 +77,8 @@ class OnHardDisks:
 
     def holders(self, fid: str) -> set[int]:
         """The numbers of the disks that have the file's volume."""
-        return {int(path.parent.name) for path in self.store.directory.glob(f"[0-9]/{fid.split(',')[0]}.dat")}
+        files = self.store.directory.glob("[0-9]/*.dat")
+        return {int(path.parent.name) for path in files if path.stem.rpartition("_")[2] == fid.partition(",")[0]}
 
     def cool(self) -> None:
         """Evicts the store's files from the page cache, and makes its disks hard disks."""

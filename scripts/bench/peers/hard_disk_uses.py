@@ -17,7 +17,7 @@ from store import BUCKET
 
 from process import ScriptError
 from s3_sample import call
-from servers import connection_to, request
+from servers import connection_to, get_json, request
 
 Action = Callable[[], object]
 
@@ -74,13 +74,17 @@ def coded(server: OnHardDisks) -> Action:
 def move(server: OnHardDisks) -> Action:
     """A repair makes the same copy."""
     fid = server.fill(MIB, VOLUME_BYTES, "moved")[0]
+    volume = fid.partition(",")[0]
     host, _, port = server.store.volume.partition(":")
+    servers = {f"{host}:{int(port) + number}" for number in range(len(server.disks))}
+
+    def holders() -> set[str]:
+        return {it["url"] for it in get_json(server.store.master, f"/dir/lookup?volumeId={volume}")["locations"]}
 
     def to_other_disk() -> None:
-        holders = server.holders(fid)
-        source, target = (f"{host}:{int(port) + min(disks)}" for disks in (holders, {0, 1, 2} - holders))
-        _command(server, "volume", "move", fid.partition(",")[0], f"--from={source}", f"--to={target}")
-        server.store.wait("the old replica has gone", lambda: len(server.holders(fid)) == 2)
+        source, target = min(holders()), min(servers - holders())
+        _command(server, "volume", "move", volume, f"--from={source}", f"--to={target}")
+        server.store.wait("the replica has moved", lambda: target in holders() and len(server.holders(fid)) == 2)
 
     return to_other_disk
 

@@ -9,6 +9,7 @@ thumbnails  photos of 20, 12 and 2 megapixels are resized ten times each, agains
 program     aws uploads, downloads and renames the first 64 MiB of MinIO's program, against MinIO
 commands    dulse get and dulse delete of 3,000 source files, against weed download and against mc on MinIO
 downloads   dulse get of 45 MB of photos, against weed download and mc; and their download by S3, against MinIO
+links       uploads by tus, against /submit and SeaweedFS's tus; and fetches by a download link, against public ones
 encrypted   a GET of those photos with SSE-S3, against MinIO
 scrub       a scrub of 1 GB that is not cached, against dd with O_DIRECT
 bulk        the bytes on disk for text from 32 clients, against the same from one
@@ -34,6 +35,7 @@ from pathlib import Path
 
 from encrypted_stores import ENCRYPTED_STORES
 from job_costs import HEADER, Cost, compare, cost_of
+from link_jobs import links
 from page_cache import evict, flush
 from real_files import KINDS, allocated_bytes, find_files, submit
 from results import MIB
@@ -275,7 +277,7 @@ def bulk() -> None:
     compare("256 MiB of text from 32 clients, on disk", partial(load, 32), "One client", partial(load, 1), "MB")
 
 
-JOBS = {job.__name__: job for job in (browser, thumbnails, program, commands, downloads, encrypted, scrub, bulk)}
+JOBS = {job.__name__: job for job in (browser, thumbnails, program, commands, downloads, links, encrypted, scrub, bulk)}
 
 
 def main() -> None:

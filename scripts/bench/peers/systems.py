@@ -117,7 +117,7 @@ class SeaweedFs(Store):
         self.gateways = _addresses(self.servers)
         for number, (master, gateway) in enumerate(zip(masters, self.gateways, strict=True)):
             volume, filer = _addresses(2)
-            self.volume, self.s3_address = volume, gateway
+            self.volume, self.s3_address, self.filer = volume, gateway, filer
             self.ports += map(_port, (volume, filer, gateway))
             disks = [self.directory / str(number * self.DISKS + disk) for disk in range(self.DISKS)]
             for disk in disks:

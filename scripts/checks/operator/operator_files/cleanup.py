@@ -83,7 +83,7 @@ def _require_only_known_needles(world: World, random: Random, listed: set[str]) 
     unknown = {row["fid"] for row in rows if needed.isdisjoint(row["chunks"])} - listed
     chunks = known.part_fids | {fid for version in known.versions.values() for fid in version.cut_chunks}
     for fid in sorted((unknown | chunks) - needed - listed):
-        if call(world, any_server(world, random), "HEAD", f"/{fid}").is_success:
+        if call(world, any_server(world, random), "HEAD", f"/{fid}?jwt={world.read_token(fid=fid)}").is_success:
             raise Violation("orphan-overlooked", f"all orphans are deleted, but {known.files.get(fid, fid)} is live")
 
 
@@ -112,7 +112,7 @@ def _erase_once(world: World) -> Outcome:
 
 def _require_erased(world: World, outcome: Outcome, calm_since: float) -> None:
     known = world.known
-    stored = {marker: path for disk in world.disks() for path in disk.rglob("*") for marker in _markers_in(path)}
+    stored = markers_on_disks(world)
     copies = {row["name"] for row in rows_of(world.dulse("ls", "--json")) if row["fid"] not in known.files}
     for file in known.files.values():
         if file.is_doubtful or known.is_erratic(file):
@@ -132,6 +132,10 @@ def _markers_to_keep(file: File, has_spared: bool, calm_since: float) -> set[byt
         if (version.is_cut and has_spared) or (version.parts and may_be_lost):
             markers |= version.content_markers()
     return markers
+
+
+def markers_on_disks(world: World) -> dict[bytes, Path]:
+    return {marker: path for disk in world.disks() for path in disk.rglob("*") for marker in _markers_in(path)}
 
 
 def _markers_in(path: Path) -> list[bytes]:

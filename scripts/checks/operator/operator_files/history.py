@@ -7,13 +7,14 @@ built up, as an erase does, so histories without it reach other states.
 import os
 import time
 from collections.abc import Collection, Mapping
+from pathlib import Path
 from random import Random
 
 from operator_site import Site
 
 from process import ScriptError
 
-from . import cleanup, events, recovery, writes
+from . import cleanup, events, recovery, uploads, writes
 from .clocks import Clocks
 from .events import Fault
 from .reads import verify_all
@@ -28,6 +29,8 @@ USER_STEPS: dict[Step, tuple[float, int]] = {
     writes.overwrite: (0.5, 8),
     writes.upload_large: (0.2, 3),
     writes.break_off_upload: (0.15, 2),
+    uploads.begin: (0.8, 5),
+    uploads.resume: (0.8, 6),
     recovery.undelete_range: (0.7, 3),
     recovery.undelete_fid: (0.4, 3),
     recovery.back_up: (0.2, 1),
@@ -57,7 +60,7 @@ FAULT_PAUSES_S = (0, 0, 0.2, 0.5)
 # Those that the seed uses end it, in this order.
 LAST_STEPS = (recovery.undelete_range, cleanup.erase, cleanup.compare, cleanup.erase)
 TRAIT_SHARES = {"manifests": 0.5, writes.LONG_TTL: 0.25, writes.BRIEF_TTL: 0.3}
-WRITE_KEY_SHARE = 0.2
+WRITE_KEY_SHARE, READ_KEY_SHARE = 0.4, 0.3
 UNREPLICATED_SHARE = 0.25
 
 
@@ -88,6 +91,7 @@ def play_files(site: Site, skipped: Collection[int]) -> None:
         verify_all(world, turn)
 
     site.step = FILE_STEPS + 1
+    uploads.abandon_all(world, random)
     for step in LAST_STEPS:
         if step in user_steps:
             step(world, random)
@@ -128,11 +132,13 @@ def _set_up(site: Site, random: Random) -> World:
     replicas = 1 if random.random() < UNREPLICATED_SHARE else 2
     flags = {}
     if random.random() < WRITE_KEY_SHARE:
-        key = site.root / "write.key"
-        key.write_text(os.urandom(32).hex())
-        key.chmod(0o600)
+        key = _new_key(site.root / "write.key")
         flags["jwt-signing-key-file"] = site.command_variables["DULSE_JWT_SIGNING_KEY_FILE"] = str(key)
     world = World(site, clocks, traits, flags, replicas)
+    if random.random() < READ_KEY_SHARE:
+        key = _new_key(site.root / "read.key")
+        flags["jwt-read-signing-key-file"] = site.command_variables["DULSE_JWT_READ_SIGNING_KEY_FILE"] = str(key)
+        flags["public-collections"], world.read_key = "/", key.read_text()
     world.known.moments.append(clocks.now() - 60)
 
     replication = f"00{replicas - 1}"
@@ -141,6 +147,13 @@ def _set_up(site: Site, random: Random) -> World:
     master.launch()
     master.await_announcement()
     servers = ", ".join(str(world.add_volume_server()) for _ in range(replicas + 1))
-    site.note(f"start {master}, {servers}; replication {replication}" + "; a write key" * world.has_write_key)
+    keys = "; a write key" * world.has_write_key + "; a read key" * bool(world.read_key)
+    site.note(f"start {master}, {servers}; replication {replication}{keys}")
     world.await_health()
     return world
+
+
+def _new_key(path: Path) -> Path:
+    path.write_text(os.urandom(32).hex())
+    path.chmod(0o600)
+    return path

@@ -117,6 +117,19 @@ class File:
 
 
 @dataclass
+class Upload:
+    """An upload by tus."""
+
+    file: File
+    version: Version
+    # The path and the query of its link.
+    target: str
+    # Whether its link expires when time next passes.
+    is_brief: bool
+    acknowledged: int = 0
+
+
+@dataclass
 class Knowledge:
     files: dict[str, File] = field(default_factory=dict)
     # By name, every version that was sent, with or without success.
@@ -128,6 +141,9 @@ class Knowledge:
     # Since then, the cluster has gone through nothing but vacuums, moves and drains. Infinite during a fault.
     calm_since: float = -math.inf
     has_clock_leapt: bool = False
+    # Whether there has been a fault, or a server's removal.
+    is_shaken: bool = False
+    uploads: list[Upload] = field(default_factory=list)
     # What the last backup has, if that succeeded.
     backup: dict[File, Version] = field(default_factory=dict)
 
@@ -138,6 +154,9 @@ class Knowledge:
     def live(self) -> list[File]:
         """The files that exist for certain."""
         return [file for file in self.files.values() if file.current and not (file.pending or self.is_erratic(file))]
+
+    def unfinished_uploads(self) -> list[Upload]:
+        return [upload for upload in self.uploads if not (upload.file.changes or upload.file.is_doubtful)]
 
     def needed_chunks(self) -> set[str]:
         return {fid for file in self.files.values() for version in file.possible_versions() for fid in version.chunks}

@@ -92,13 +92,18 @@ def _read_once(world: World, server: str, fid: str) -> State:
 
 
 def _read_window(world: World, server: str, fid: str, offset: int) -> Reply:
-    reply = call(world, server, "GET", f"/{fid}", headers={"Range": f"bytes={offset}-{offset + WINDOW_BYTES - 1}"})
+    path = f"/{fid}?jwt={world.read_token(download=fid)}"
+    reply = call(world, server, "GET", path, headers={"Range": f"bytes={offset}-{offset + WINDOW_BYTES - 1}"})
     if not reply.is_success and reply.status != 404:
         raise ReadFailed(str(reply))
     return reply
 
 
 def verify(world: World, random: Random, file: File) -> None:
+    if world.read_key and file.collection:
+        reply = call(world, any_server(world, random), "GET", f"/{file.fid}")
+        if reply.is_success:
+            raise Violation("private-file-served", f"{file} is served without a link")
     if world.known.is_erratic(file):
         return
     try:

@@ -1,5 +1,7 @@
 """What the steps of a history of files share: the cluster, its clocks, and the user's knowledge."""
 
+import base64
+import hmac
 import json
 import math
 import re
@@ -43,6 +45,8 @@ class World:
     replicas: int
     known: Knowledge = field(default_factory=Knowledge)
     has_fault: bool = False
+    # With a read key, only the default collection is public.
+    read_key: str = ""
 
     @property
     def master(self) -> str:
@@ -55,6 +59,15 @@ class World:
     @property
     def limit_s(self) -> float:
         return FAULT_LIMIT_S if self.has_fault else LIMIT_S
+
+    def read_token(self, **claims: str) -> str:
+        """Signs as an application would."""
+        if not self.read_key:
+            return ""
+        parts = [b'{"alg":"HS256"}', json.dumps({**claims, "exp": int(self.clocks.now()) + 86_400}).encode()]
+        signed = b".".join(base64.urlsafe_b64encode(part).rstrip(b"=") for part in parts)
+        signature = base64.urlsafe_b64encode(hmac.digest(self.read_key.encode(), signed, "sha256")).rstrip(b"=")
+        return f"{signed.decode()}.{signature.decode()}"
 
     def dulse(self, *words: str) -> Outcome:
         outcome = self.site.dulse(*words, limit_s=self.limit_s)
@@ -74,6 +87,7 @@ class World:
         return node
 
     def discard(self, node: Node) -> None:
+        self.known.is_shaken = True
         node.halt(is_orderly=False)
         run("umount", node.directory)
         self.site.discard(node)
@@ -91,7 +105,7 @@ class World:
     def fault(self) -> Iterator[None]:
         """The body must remove the fault at its end."""
         with self.disturbance():
-            self.has_fault = True
+            self.has_fault = self.known.is_shaken = True
             yield
             self.has_fault = False
             self.await_health()

@@ -58,7 +58,7 @@ def break_off_upload(world: World, random: Random) -> bool:
     headers = _headers(version) | {"Content-Length": str(HUGE_BYTES)}
     connection = connection_to(world.master, world.limit_s, None)
     with closing(connection), suppress(OSError, http.client.HTTPException):
-        connection.request("POST", "/submit", _content(version).ljust(sent_bytes, b"\0")[:sent_bytes], headers)
+        connection.request("POST", "/submit", content_of(version).ljust(sent_bytes, b"\0")[:sent_bytes], headers)
     return True
 
 
@@ -112,22 +112,23 @@ def _conclude(world: World, random: Random, action: str, file: File, state: Stat
 
 def _submit(world: World, random: Random, collection: str, ttl: str, version: Version) -> None:
     path = f"/submit?collection={collection}&ttl={ttl}"
-    reply = call(world, world.master, "POST", path, _content(version), _headers(version))
+    reply = call(world, world.master, "POST", path, content_of(version), _headers(version))
     if fid := reply.text("fid"):
-        _conclude(world, random, f"/submit {version} as {fid}", _add_file(world, fid, collection, ttl), version, reply)
+        _conclude(world, random, f"/submit {version} as {fid}", add_file(world, fid, collection, ttl), version, reply)
     else:
         world.site.note(f"/submit {version}: {reply}")
 
 
 def _put(world: World, random: Random, collection: str, ttl: str, version: Version) -> None:
     path = world.site.root / version.name
-    path.write_bytes(_content(version))
+    path.write_bytes(content_of(version))
     outcome = world.dulse("put", "--json", f"--collection={collection}", *[f"--ttl={ttl}"] * bool(ttl), str(path))
     path.unlink()
     for row in rows_of(outcome):
-        file = _add_file(world, row["fid"], collection, ttl)
+        file = add_file(world, row["fid"], collection, ttl)
         if version.is_cut:
-            manifest = call(world, any_server(world, random), "GET", f"/{file.fid}?cm=false")
+            token = world.read_token(fid=file.fid)
+            manifest = call(world, any_server(world, random), "GET", f"/{file.fid}?cm=false&jwt={token}")
             if manifest.is_success:
                 version.cut_chunks = [chunk["fid"] for chunk in json.loads(manifest.body)["chunks"]]
         _conclude(world, random, f"  has stored {version} as {file.fid}", file, version, Reply(201, b""))
@@ -135,21 +136,21 @@ def _put(world: World, random: Random, collection: str, ttl: str, version: Versi
 
 def _upload_to_new_fid(world: World, random: Random, collection: str, ttl: str, version: Version | None) -> None:
     """The TTL is the needle's own, in a volume without one."""
-    if version and (assigned := _assign(world, f"collection={collection}&cm={bool(version.parts)}".lower())):
-        file = _add_file(world, assigned.text("fid"), collection, ttl)
+    if version and (assigned := assign(world, f"collection={collection}&cm={bool(version.parts)}".lower())):
+        file = add_file(world, assigned.text("fid"), collection, ttl)
         reply = _send(world, random, file.fid, version, ttl, assigned.text("auth"))
         _conclude(world, random, f"upload {version} to {file.fid}", file, version, reply)
 
 
 def _upload_by_link(world: World, random: Random, collection: str, ttl: str, version: Version) -> None:
-    if assigned := _assign(world, f"collection={collection}&expires=15m"):
-        file = _add_file(world, assigned.text("fid"), collection, ttl)
+    if assigned := assign(world, f"collection={collection}&expires=15m"):
+        file = add_file(world, assigned.text("fid"), collection, ttl)
         link = urlsplit(assigned.text("uploadUrl"))
-        reply = call(world, link.netloc, "PUT", f"{link.path}?{link.query}", _content(version), _headers(version))
+        reply = call(world, link.netloc, "PUT", f"{link.path}?{link.query}", content_of(version), _headers(version))
         _conclude(world, random, f"upload {version} by a link to {file.fid}", file, version, reply)
 
 
-def _assign(world: World, query: str) -> Reply | None:
+def assign(world: World, query: str) -> Reply | None:
     reply = call(world, world.master, "GET", f"/dir/assign?{query}")
     if not reply.is_success:
         world.site.note(f"/dir/assign: {reply}")
@@ -164,11 +165,11 @@ def _token_for(world: World, fid: str) -> str:
 
 def _send(world: World, random: Random, fid: str, version: Version, ttl: str, token: str) -> Reply:
     path = f"/{fid}?ttl={ttl}&jwt={token}" + "&cm=true" * bool(version.parts)
-    body = _manifest(version) if version.parts else _content(version)
+    body = _manifest(version) if version.parts else content_of(version)
     return call(world, any_server(world, random), "PUT", path, body, _headers(version))
 
 
-def _add_file(world: World, fid: str, collection: str, ttl: str) -> File:
+def add_file(world: World, fid: str, collection: str, ttl: str) -> File:
     world.known.files[fid] = File(fid, collection, is_brief=ttl == BRIEF_TTL)
     return world.known.files[fid]
 
@@ -183,10 +184,10 @@ def _wants_manifest(world: World, random: Random) -> bool:
 
 
 def _may_upload_large(world: World) -> bool:
-    return sum(version.is_cut for version in world.known.versions.values()) < MAX_LARGE_UPLOADS
+    return sum(version.size >= LARGE_BYTES for version in world.known.versions.values()) < MAX_LARGE_UPLOADS
 
 
-def _new_version(world: World, size: int, windows: dict[int, bytes], label: str, ttl: str) -> Version:
+def new_version(world: World, size: int, windows: dict[int, bytes], label: str, ttl: str) -> Version:
     version = Version(new_marker(), size, windows, world.clocks.now(), label + f", ttl {ttl}" * bool(ttl))
     world.known.versions[version.name] = version
     return version
@@ -199,21 +200,23 @@ def _small_content(random: Random) -> bytes:
 
 def _new_small(world: World, random: Random, ttl: str) -> Version:
     content = _small_content(random)
-    return _new_version(world, len(content), {0: content}, "small", ttl)
+    return new_version(world, len(content), {0: content}, "small", ttl)
 
 
 def _new_large(world: World, ttl: str) -> Version:
     """Compression removes its zeros, which keeps the volumes small, but leaves each chunk's marker as it is."""
     offsets = range(0, LARGE_BYTES, PUT_CHUNK_BYTES)
     windows = {offset: new_marker().encode().ljust(WINDOW_BYTES, b"\0") for offset in offsets}
-    return _new_version(world, LARGE_BYTES, windows, "large", ttl)
+    return new_version(world, LARGE_BYTES, windows, "large", ttl)
 
 
 def _new_manifest(world: World, random: Random, ttl: str, shared: list[Part]) -> Version | None:
     """Uploads the chunks that follow the shared ones. None if one fails."""
     parts = list(shared)
     for _ in range(random.randint(2, 3)):
-        if not (assigned := _assign(world, f"collection={random.choice(COLLECTIONS)}")):
+        # A public manifest cannot have private chunks.
+        collection = "" if world.read_key else random.choice(COLLECTIONS)
+        if not (assigned := assign(world, f"collection={collection}")):
             return None
         part = Part(assigned.text("fid"), _small_content(random))
         world.known.part_fids.add(part.fid)
@@ -225,7 +228,7 @@ def _new_manifest(world: World, random: Random, ttl: str, shared: list[Part]) ->
         parts.append(part)
     content = b"".join(part.content for part in parts)
     label = f"chunks {' '.join(part.fid for part in parts)}"
-    version = _new_version(world, len(content), {0: content}, label, ttl)
+    version = new_version(world, len(content), {0: content}, label, ttl)
     version.parts = parts
     return version
 
@@ -238,7 +241,7 @@ def _manifest(version: Version) -> bytes:
     return json.dumps({"name": version.name, "mime": "image/png", "size": version.size, "chunks": chunks}).encode()
 
 
-def _content(version: Version) -> bytes:
+def content_of(version: Version) -> bytes:
     content = bytearray(version.size)
     for offset, window in version.windows.items():
         content[offset : offset + len(window)] = window
