@@ -51,6 +51,7 @@ pub(super) async fn send_tail(
         Some(header),
         increment.ranges.into_iter().rev().collect(),
         Some(replicator.rate),
+        Some(volume.dir().reads.clone()),
         drop,
     ))
 }

@@ -85,7 +85,7 @@ pub(super) async fn send_record(
     let is_unreadable = replicator.failed_reads.is_unreadable(query.volume);
     let found = on_blocking_pool(move || Ok(find_record(&store, query, is_unreadable))).await;
     let record = found.map_err(|error| Problem::new(Code::Internal, error.to_string()))??;
-    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate), drop))
+    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate), None, drop))
 }
 
 /// A read error is no reason to ask again if the replica `is_unreadable`.

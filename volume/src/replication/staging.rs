@@ -391,7 +391,7 @@ pub(super) async fn send_committed(
         ];
         let rate = query.is_paced.then(|| replicator.rate.clone());
         let on_failure = move |read| watch(&replicator, id, read);
-        Ok(stream_files(Some(length_prefixed(&source)?), files, rate, on_failure))
+        Ok(stream_files(Some(length_prefixed(&source)?), files, rate, None, on_failure))
     };
     on_blocking_pool(stream).await.map_err(|error| {
         let must_wait = error.kind() == io::ErrorKind::WouldBlock;

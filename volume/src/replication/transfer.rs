@@ -21,7 +21,7 @@ use super::{
     unreadable::{FailedRead, watch},
 };
 use crate::{
-    disk::{Claim, OpenMode, VolumeFile, staged_path},
+    disk::{Claim, OpenMode, ReadQueue, VolumeFile, begin_reading_only, staged_path},
     engine::{
         log::{Records, Snapshot},
         space::{claim_for_repair, release_repair_claim},
@@ -296,13 +296,15 @@ pub(super) fn stream_volume(
     }
     let files = vec![(idx, 0..snapshot.idx_len), (dat, 0..snapshot.dat_len)];
     let rate = Some(replicator.rate.clone());
+    // A repair does not give way to clients.
+    let disk = (!pending_rows).then(|| volume.dir().reads.clone());
     // A backup may read shards, whose errors are not this replica's.
     let on_failure = move |read| {
         if pending_rows {
             watch(&replicator, id, read);
         }
     };
-    Ok(stream_files(Some(first), files, rate, on_failure))
+    Ok(stream_files(Some(first), files, rate, disk, on_failure))
 }
 
 /// Encodes a header as JSON, prefixed with its length as a big-endian `u32`.
@@ -312,33 +314,52 @@ pub(super) fn length_prefixed(header: &impl Serialize) -> io::Result<Bytes> {
     Ok([&len.to_be_bytes()[..], &json].concat().into())
 }
 
+/// What a stream reads at once from a slow disk. A hard disk needs about as long for it as for a seek.
+const SLOW_WINDOW_BYTES: u64 = 1 << 20;
+
 /// Streams `first`, and then the files in reverse order, at the given rate if there is one. A read that
 /// fails ends the stream, and is passed to `on_failure`.
+///
+/// On a `disk` that clients find slow, it reads in short windows. Their reads would otherwise wait behind
+/// the kernel's read-ahead for every stream.
 pub(super) fn stream_files(
     first: Option<Bytes>,
     files: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,
     rate: Option<Arc<Pacer>>,
+    disk: Option<Arc<ReadQueue>>,
     on_failure: impl Fn(FailedRead) + Send + 'static,
 ) -> Body {
-    let state = (first, files, rate, on_failure);
-    Body::from_stream(stream::try_unfold(state, async |(first, mut files, rate, on_failure)| {
-        if let Some(first) = first {
-            return Ok(Some((first, (None, files, rate, on_failure))));
-        }
-        while let Some((file, mut range)) = files.pop() {
-            if range.is_empty() {
-                continue;
+    let state = (first, files, rate, disk, on_failure);
+    Body::from_stream(stream::try_unfold(
+        state,
+        async |(first, mut files, rate, disk, on_failure)| {
+            if let Some(first) = first {
+                return Ok(Some((first, (None, files, rate, disk, on_failure))));
             }
-            let attempt = FailedRead::of_piece(Records { dat: file.clone(), range: range.clone() });
-            let read = move || frame::piece(&*file, &mut range).map(|piece| (piece, file, range));
-            let read = on_blocking_pool(read).await;
-            let (piece, file, range) = read.inspect_err(|_| on_failure(attempt))?;
-            files.push((file, range));
-            if let Some(rate) = &rate {
-                rate.take(piece.len() as u64).await;
+            while let Some((file, mut range)) = files.pop() {
+                if range.is_empty() {
+                    continue;
+                }
+                let attempt =
+                    FailedRead::of_piece(Records { dat: file.clone(), range: range.clone() });
+                let is_slow = disk.as_ref().is_some_and(|disk| disk.is_slow());
+                let read = move || {
+                    if is_slow {
+                        let end =
+                            (range.start + frame::PIECE_BYTES).next_multiple_of(SLOW_WINDOW_BYTES);
+                        begin_reading_only(&*file, range.start..end.min(range.end));
+                    }
+                    frame::piece(&*file, &mut range).map(|piece| (piece, file, range))
+                };
+                let read = on_blocking_pool(read).await;
+                let (piece, file, range) = read.inspect_err(|_| on_failure(attempt))?;
+                files.push((file, range));
+                if let Some(rate) = &rate {
+                    rate.take(piece.len() as u64).await;
+                }
+                return Ok::<_, io::Error>(Some((piece, (None, files, rate, disk, on_failure))));
             }
-            return Ok::<_, io::Error>(Some((piece, (None, files, rate, on_failure))));
-        }
-        Ok(None)
-    }))
+            Ok(None)
+        },
+    ))
 }
