@@ -24,6 +24,7 @@ const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_co
     test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
     test "$(status $site/files/$fid)" = 200
     cached=$(find /var/cache/nginx-thumbnails -type f | sort | grep .)
+    curl -fsS --retry 8 -o /dev/null $site/    # the application may still be starting
     public=$fid
     link=http:$(curl -fsS -X POST $site/link/image | jq -r .uploadUrl)
     fid=$(basename "${link%\?*}")
