@@ -76,15 +76,11 @@ def move(server: OnHardDisks) -> Action:
     fid = server.fill(MIB, VOLUME_BYTES, "moved")[0]
     volume = fid.partition(",")[0]
     host, _, port = server.store.volume.partition(":")
-    servers = {f"{host}:{int(port) + number}" for number in range(len(server.disks))}
-
-    def holders() -> set[str]:
-        return {it["url"] for it in get_json(server.store.master, f"/dir/lookup?volumeId={volume}")["locations"]}
+    servers = {f"{host}:{int(port) + 1 + number}" for number in range(len(server.disks))}
 
     def to_other_disk() -> None:
-        source, target = min(holders()), min(servers - holders())
-        _command(server, "volume", "move", volume, f"--from={source}", f"--to={target}")
-        server.store.wait("the replica has moved", lambda: target in holders() and len(server.holders(fid)) == 2)
+        holders = {it["url"] for it in get_json(server.store.master, f"/dir/lookup?volumeId={volume}")["locations"]}
+        _command(server, "volume", "move", volume, f"--from={min(holders)}", f"--to={min(servers - holders)}")
 
     return to_other_disk
 
