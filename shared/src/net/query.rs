@@ -27,8 +27,13 @@ impl<'a> Query<'a> {
         if self.is_empty() {
             return None;
         }
-        let mut pairs = form_urlencoded::parse(self.0.as_bytes());
-        pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        let decode = |pair: &'a str| form_urlencoded::parse(pair.as_bytes()).next();
+        // A token is long, so the values of other parameters are not decoded.
+        let pair = self.0.split('&').find(|pair| {
+            let key = pair.split_once('=').map_or(*pair, |(key, _)| key);
+            decode(key).is_some_and(|(key, _)| key.eq_ignore_ascii_case(name))
+        })?;
+        decode(pair).map(|(_, value)| value)
     }
 
     /// Parses a boolean parameter, in any letter case. An empty value counts as missing.
@@ -73,6 +78,7 @@ mod tests {
         assert_eq!(query.value("b").as_deref(), Some("x y"));
         assert_eq!(query.value("flag").as_deref(), Some(""));
         assert_eq!(query.value("c"), None);
+        assert_eq!(Query::new(Some("&=c&%63=d=e&c=f")).value("c").as_deref(), Some("d=e"));
         assert!(query.is_true("a") && !query.is_true("b"));
     }
 
