@@ -42,7 +42,7 @@ pub(crate) struct DirSpace {
     pool: StoragePool,
     reserve: MinFreeSpace,
     file_system: Arc<FileSystemSpace>,
-    /// The same as `file_system`, unless the directory has a size of its own.
+    /// The accounting of the storage pool, which is `file_system` unless the directory has a size of its own.
     whole_pool: Arc<FileSystemSpace>,
     trash: Arc<TrashLedger>,
     refusal: Mutex<Option<quota::Refusal>>,

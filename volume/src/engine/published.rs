@@ -83,12 +83,12 @@ pub struct ReadPolicy {
 /// What a read does after an error of the disk. Each failure can take seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum OnReadError {
-    /// It searches for the bad sectors.
+    /// The read searches for the bad sectors.
     #[default]
     Search,
-    /// It is tried once more, in case the bad sector only lies nearby.
+    /// The read is tried once more, in case the bad sector only lies nearby.
     Retry,
-    /// It fails, because another replica can serve the client.
+    /// The read fails, because another replica can serve the client.
     Fail,
 }
 

@@ -8,11 +8,12 @@ use std::{
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use clap::Args;
-use dulse_shared::id::Collection;
 use dulse_shared::{
+    id::Collection,
     net::{
         address::is_loopback,
         cluster_identity::ClusterIdentity,
@@ -23,7 +24,6 @@ use dulse_shared::{
     shell::ShellCommand,
     text_file,
 };
-use std::sync::Arc;
 
 use super::paths::unreadable;
 

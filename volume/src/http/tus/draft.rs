@@ -41,7 +41,7 @@ const MAX_WRITES: usize = 3;
 
 /// The upload to the fid of a link.
 pub(super) struct Upload {
-    /// It serves the requests for the chunks, which the link does not cover.
+    /// The trusted port that serves the requests for the chunks, which the link does not cover.
     pub(super) port: PublicPort,
     pub(super) volume: Arc<Volume>,
     pub(super) fid: Fid,

@@ -72,9 +72,9 @@ impl Sizes {
 /// A chunk whose data is arriving.
 struct Arriving {
     offset: u64,
-    /// Its pieces, which `None` ends.
+    /// The chunk's data, piece by piece. `None` marks its end.
     pieces: mpsc::Receiver<Option<Bytes>>,
-    /// Its size, once it has ended.
+    /// The chunk's size, which is sent once all of its data has arrived.
     size: oneshot::Receiver<u64>,
 }
 

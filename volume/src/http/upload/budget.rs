@@ -67,7 +67,7 @@ impl Pools {
 pub(super) enum SizeLimit {
     OfNeedle(u64),
     OfLink(u64),
-    /// That of a needle, under a link that permits more by tus.
+    /// The size limit of a needle, under a link that permits more by tus.
     BeyondPut(u64),
 }
 
