@@ -18,7 +18,7 @@ use std::{
 
 use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::file::VolumeFile;
 
@@ -148,6 +148,10 @@ impl ReadQueue {
         read: QueuedRead,
         perform: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        self.wait_for_turn(read).await?.run(perform).await
+    }
+
+    pub(crate) async fn wait_for_turn(self: Arc<Self>, read: QueuedRead) -> io::Result<Turn> {
         let pending = PendingRead::new(self.clone());
         let lane = self.lane(read);
         let permit = lane.permits.clone().try_acquire_many_owned(read.permits()).ok();
@@ -156,15 +160,7 @@ impl ReadQueue {
             Some(permit) => Ok(permit),
             None => lane.permits.clone().acquire_many_owned(read.permits()).await,
         };
-        let permit = permit.map_err(io::Error::other)?;
-        let timed = move || {
-            let _until_the_end = (pending, permit);
-            self.speed.lock().begin(Clock::System.boot());
-            let result = perform();
-            self.speed.lock().end(Clock::System.boot(), read.bytes);
-            result.inspect(|_| self.note_cached(read))
-        };
-        tokio::task::spawn_blocking(timed).await.map_err(io::Error::other)?
+        Ok(Turn { read, pending, _permit: permit.map_err(io::Error::other)? })
     }
 
     fn lane(&self, read: QueuedRead) -> &Lane {
@@ -177,6 +173,31 @@ impl ReadQueue {
 
     fn is_recent(&self, read: QueuedRead) -> bool {
         self.slot(read).load(Relaxed) == read.window
+    }
+}
+
+/// The right to perform one read.
+pub(crate) struct Turn {
+    read: QueuedRead,
+    pending: PendingRead,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Turn {
+    /// Performs the read on the blocking pool.
+    pub(crate) async fn run<T: Send + 'static>(
+        self,
+        perform: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        tokio::task::spawn_blocking(|| self.time(perform)).await.map_err(io::Error::other)?
+    }
+
+    fn time<T>(self, perform: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let queue = &self.pending.0;
+        queue.speed.lock().begin(Clock::System.boot());
+        let result = perform();
+        queue.speed.lock().end(Clock::System.boot(), self.read.bytes);
+        result.inspect(|_| queue.note_cached(self.read))
     }
 }
 

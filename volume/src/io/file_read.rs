@@ -20,13 +20,14 @@ use crate::{
     erasure::{BaseReader, Descriptor},
 };
 
-/// A prepared read of a volume file. Its buffer is allocated on the thread that will free it,
-/// because the allocator would otherwise keep the memory for a blocking thread that may be idle.
+/// A prepared read of a volume file. It has no buffer while it waits for its turn. The buffer is
+/// allocated on the thread that will free it, because the allocator would otherwise keep the memory for
+/// a blocking thread that may be idle.
 pub(crate) struct FileRead {
     file: Arc<dyn VolumeFile>,
     offset: u64,
     held: ResponseMemory,
-    buffer: ReadBuffer,
+    len: usize,
     queue: Option<(Arc<ReadQueue>, QueuedRead)>,
     on_error: OnReadError,
     prefetch: Prefetch,
@@ -54,9 +55,8 @@ impl FileRead {
         held: ResponseMemory,
         len: usize,
     ) -> Self {
-        let buffer = ReadBuffer::new(len);
         let on_error = OnReadError::default();
-        Self { file, offset, held, buffer, queue: None, on_error, prefetch: Prefetch::None }
+        Self { file, offset, held, len, queue: None, on_error, prefetch: Prefetch::None }
     }
 
     /// Like [`FileRead::new`], within a located record.
@@ -78,7 +78,7 @@ impl FileRead {
         // The page cache must keep the window until its client has taken it.
         let bytes = bytes.min(MAX_WINDOW_BYTES).min(Pool::Responses.bytes() / 4);
         if let Some((queue, read)) = &mut self.queue
-            && bytes > self.buffer.as_ref().len() as u64
+            && bytes > self.len as u64
             && queue.is_slow()
         {
             *read = read.prefetching(bytes);
@@ -91,18 +91,18 @@ impl FileRead {
         matches!(self.prefetch, Prefetch::Window(_))
     }
 
-    pub(crate) fn try_cached(mut self) -> io::Result<Cached> {
+    pub(crate) fn try_cached(self) -> io::Result<Cached> {
         if self.queue.as_ref().is_some_and(|(queue, read)| !queue.may_try_inline(*read)) {
             return Ok(Cached::Miss(self));
         }
-        let read = self.file.read_cached_at(self.buffer.as_mut_slice(), self.offset)?;
-        if read != Some(self.buffer.as_ref().len()) {
+        let mut buffer = ReadBuffer::new(self.len);
+        if self.file.read_cached_at(buffer.as_mut_slice(), self.offset)? != Some(self.len) {
             return Ok(Cached::Miss(self));
         }
         if let Some((queue, read)) = &self.queue {
             queue.note_cached(*read);
         }
-        Ok(Cached::Hit(self.held.with(self.buffer)))
+        Ok(Cached::Hit(self.held.with(buffer)))
     }
 
     /// Returns a reader of the erasure-coded base, if the whole read lies within it. Such a read
@@ -110,7 +110,7 @@ impl FileRead {
     /// that they need to read this server's shards.
     fn base(&self) -> Option<io::Result<BaseReader>> {
         let stub = self.file.stub()?;
-        let end = self.offset + self.buffer.as_ref().len() as u64;
+        let end = self.offset + self.len as u64;
         let Descriptor { records_start, records_end, .. } = *stub.descriptor();
         (self.offset >= records_start && end <= records_end).then(|| stub.base())
     }
@@ -118,16 +118,22 @@ impl FileRead {
     /// Performs the read without trying it inline.
     pub(crate) async fn wait(mut self) -> io::Result<Bytes> {
         if let Some(base) = self.base() {
-            base?.read(self.buffer.as_mut_slice(), self.offset).await?;
-            return Ok(self.held.with(self.buffer));
+            let mut buffer = ReadBuffer::new(self.len);
+            base?.read(buffer.as_mut_slice(), self.offset).await?;
+            return Ok(self.held.with(buffer));
         }
-        match self.queue.take() {
-            Some((queue, read)) => queue.run(read, || self.read_blocking()).await,
-            None => tokio::task::spawn_blocking(|| self.read_blocking()).await?,
+        let turn = match self.queue.take() {
+            Some((queue, read)) => Some(queue.wait_for_turn(read).await?),
+            None => None,
+        };
+        let buffer = ReadBuffer::new(self.len);
+        match turn {
+            Some(turn) => turn.run(|| self.read_blocking(buffer)).await,
+            None => tokio::task::spawn_blocking(|| self.read_blocking(buffer)).await?,
         }
     }
 
-    fn read_blocking(mut self) -> io::Result<Bytes> {
+    fn read_blocking(self, mut filled: ReadBuffer) -> io::Result<Bytes> {
         let file = &*self.file;
         let offset = self.offset;
         match self.prefetch {
@@ -135,7 +141,7 @@ impl FileRead {
             Prefetch::Hint(bytes) => file.begin_reading(offset..offset + bytes),
             Prefetch::Window(bytes) => begin_reading_only(file, offset..offset + bytes),
         }
-        let buffer = self.buffer.as_mut_slice();
+        let buffer = filled.as_mut_slice();
         match self.on_error {
             OnReadError::Search => read_exact_at(file, buffer, offset),
             OnReadError::Retry => read_exact_once(file, buffer, offset)
@@ -146,7 +152,7 @@ impl FileRead {
             // The read that needs this byte reports its error.
             drop(file.read_once(&mut [0], offset + bytes - 1));
         }
-        Ok(self.held.with(self.buffer))
+        Ok(self.held.with(filled))
     }
 
     /// Starts the read in the background.
