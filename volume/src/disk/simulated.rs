@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_shared::platform::StoragePool;
 pub use fault::{
     EIO, ENODATA, ENOSPC, EROFS, Fault, Health, LINK_ERRORS, MEDIUM_ERRORS, Operation,
 };
@@ -90,6 +91,12 @@ impl SimulatedDisk {
     pub fn limit_free_bytes(&self, bytes: u64) {
         let mut state = self.0.lock();
         state.capacity = state.used_bytes() + bytes;
+    }
+
+    /// Makes `dir` report its space as a ZFS dataset with a quota does in `zfs_statvfs`, and an XFS
+    /// project likewise. Writes are not limited.
+    pub fn report_quota(&self, dir: &Path, bytes: u64) {
+        self.0.lock().quotas.insert(dir.to_owned(), bytes);
     }
 
     /// Sets whether the free space omits what removed files have freed. ZFS does so until it has synced
@@ -259,14 +266,25 @@ impl Disk for SimulatedDisk {
         }
     }
 
-    fn room(&self, _dir: &Path) -> io::Result<Capacity> {
+    fn room(&self, dir: &Path) -> io::Result<Capacity> {
         let state = self.0.lock();
         let used_bytes = state.used_bytes() + state.unreported_bytes.unwrap_or(0);
-        let free_bytes = state.capacity.saturating_sub(used_bytes);
+        let mut free_bytes = state.capacity.saturating_sub(used_bytes);
+        let mut total_bytes = state.capacity;
+        if let Some(quota) = state.quotas.get(dir) {
+            let used_bytes = state.used_bytes_in(dir);
+            free_bytes = free_bytes.min(quota.saturating_sub(used_bytes));
+            total_bytes = used_bytes + free_bytes;
+        }
         let (device, is_read_only) = state.mounted;
-        let total_bytes = state.capacity;
         let free_files = u64::MAX;
         Ok(Capacity { total_bytes, free_bytes, free_files, device, is_read_only })
+    }
+
+    fn pool(&self, _dir: &Path) -> io::Result<StoragePool> {
+        let state = self.0.lock();
+        let has_sizes_by_directory = !state.quotas.is_empty();
+        Ok(StoragePool { has_sizes_by_directory, ..StoragePool::of_device(state.mounted.0) })
     }
 
     fn modified_at_secs(&self, _path: &Path) -> u64 {

@@ -37,6 +37,8 @@ pub(super) struct State {
     spools: BTreeSet<usize>,
     pub(super) locks: BTreeSet<PathBuf>,
     pub(super) capacity: u64,
+    /// The directories that have a quota, and its bytes.
+    pub(super) quotas: BTreeMap<PathBuf, u64>,
     /// The device number of the mounted file system, and whether it is read-only.
     pub(super) mounted: (u64, bool),
     pub(super) faults: Vec<PlannedFault>,
@@ -77,6 +79,7 @@ impl State {
             spools: BTreeSet::new(),
             locks: BTreeSet::new(),
             capacity: CAPACITY_BYTES,
+            quotas: BTreeMap::new(),
             mounted: (0, false),
             faults: Vec::new(),
             operations: Vec::new(),
@@ -281,6 +284,11 @@ impl State {
     pub(super) fn used_bytes(&self) -> u64 {
         let inodes = self.entries.values().chain(&self.spools);
         inodes.map(|inode| self.inodes[*inode].cache.len() as u64).sum()
+    }
+
+    pub(super) fn used_bytes_in(&self, dir: &Path) -> u64 {
+        let entries = self.entries.iter().filter(|(path, _)| path.starts_with(dir));
+        entries.map(|(_, inode)| self.inodes[*inode].cache.len() as u64).sum()
     }
 
     /// Runs an action that may remove a file, and holds back its space if the file system does.

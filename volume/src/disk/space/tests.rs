@@ -77,6 +77,24 @@ fn each_kind_of_work_leaves_its_part_of_the_reserve() {
 }
 
 #[test]
+fn directories_with_quotas_on_one_device_keep_their_own_figures() {
+    let process = Process::new();
+    process.disk.report_quota(Path::new("/a"), 1000);
+    process.disk.report_quota(Path::new("/b"), 2000);
+    let dirs = ["/a", "/b"].map(|path| process.open(path));
+    let figures = || {
+        dirs.iter().for_each(|dir| dir.measure(&Clock::System));
+        dirs.each_ref()
+            .map(|dir| (dir.space().counts().measured.total_bytes, dir.space().available_bytes()))
+    };
+    let [(1000, free_a), (2000, free_b)] = figures() else { panic!("{:?}", figures()) };
+    process.disk.put(Path::new("/a/written"), vec![1; 700]);
+    assert_eq!(figures(), [(1000, free_a - 700), (2000, free_b)]);
+    assert!(dirs[0].is_low() && !dirs[1].is_low());
+    assert_eq!(dirs[0].space().pool_id(), dirs[1].space().pool_id());
+}
+
+#[test]
 fn a_claim_outlasts_measurements_and_returns_what_was_not_written() {
     let process = Process::new();
     let dir = process.open("/a");
