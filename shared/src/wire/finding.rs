@@ -316,7 +316,7 @@ finding_codes! {
         "Add the endpoint's host name to `--s3-domain`";
     // File systems
     QuotaReached = "QUOTA_REACHED", AtRisk,
-        "Raise the file system's quota, or free space within it";
+        "Raise the file system's quota. Deletes and vacuums need space too";
     SpaceRetained = "SPACE_RETAINED", Notice,
         "Remove the file system's snapshots. Deleting files frees nothing while a snapshot has them";
 }
