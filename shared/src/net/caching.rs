@@ -13,6 +13,7 @@ const REPEATED_BY_304: [HeaderName; 5] =
 /// The directives of `Cache-Control` that a private response keeps. None lets a shared cache store it.
 const BROWSER_DIRECTIVES: [&str; 6] =
     ["immutable", "max-age", "must-revalidate", "no-cache", "no-store", "no-transform"];
+const PRIVATE: HeaderValue = HeaderValue::from_static("private");
 
 /// Request headers on which a response depends.
 ///
@@ -57,7 +58,6 @@ impl From<HeaderName> for Vary {
 
 /// Keeps a response out of shared caches. What its `Cache-Control` says to a browser stays.
 pub fn make_private(response: &mut HeaderMap) {
-    const PRIVATE: HeaderValue = HeaderValue::from_static("private");
     let kept = response.get(header::CACHE_CONTROL).and_then(|given| {
         let mut directives = vec![&b"private"[..]];
         directives.extend(members(given).filter(|directive| is_for_browsers(directive)));
@@ -68,16 +68,21 @@ pub fn make_private(response: &mut HeaderMap) {
 
 /// Like [`make_private`], and lets a browser use the response for at most `max_secs`.
 pub fn make_private_for(response: &mut HeaderMap, max_secs: u64) {
-    make_private(response);
     let given = response.get(header::CACHE_CONTROL).into_iter().flat_map(members);
-    let (ages, others): (Vec<_>, Vec<_>) =
-        given.partition(|it| it.get(..7).is_some_and(|name| name.eq_ignore_ascii_case(b"max-age")));
-    let secs_of = |age: &[u8]| str::from_utf8(age.get(8..)?).ok()?.parse().ok();
-    let secs = ages.into_iter().filter_map(secs_of).fold(max_secs, u64::min);
-    let limited = [others.join(&b", "[..]), format!(", max-age={secs}").into_bytes()].concat();
-    if let Ok(limited) = HeaderValue::try_from(limited) {
-        response.insert(header::CACHE_CONTROL, limited);
+    let mut directives = Vec::with_capacity(64);
+    directives.extend(b"private");
+    let mut secs = max_secs;
+    for directive in given.filter(|directive| is_for_browsers(directive)) {
+        if directive.get(..7).is_some_and(|name| name.eq_ignore_ascii_case(b"max-age")) {
+            let age = directive.get(8..).and_then(|age| str::from_utf8(age).ok()?.parse().ok());
+            secs = secs.min(age.unwrap_or(secs));
+        } else {
+            directives.extend(b", ");
+            directives.extend(directive);
+        }
     }
+    directives.extend(format!(", max-age={secs}").as_bytes());
+    response.insert(header::CACHE_CONTROL, HeaderValue::try_from(directives).unwrap_or(PRIVATE));
 }
 
 /// Keeps a response out of all caches, unless it has a `Cache-Control` of its own.

@@ -31,7 +31,9 @@ impl<'a> Query<'a> {
         // A token is long, so the values of other parameters are not decoded.
         let pair = self.0.split('&').find(|pair| {
             let key = pair.split_once('=').map_or(*pair, |(key, _)| key);
-            decode(key).is_some_and(|(key, _)| key.eq_ignore_ascii_case(name))
+            // Decoding never lengthens a key.
+            key.len() >= name.len()
+                && decode(key).is_some_and(|(key, _)| key.eq_ignore_ascii_case(name))
         })?;
         decode(pair).map(|(_, value)| value)
     }

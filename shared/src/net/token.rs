@@ -61,13 +61,20 @@ pub struct Claim {
     pub more: u64,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Claims<C = Claim> {
+#[derive(Serialize)]
+struct Claims<C> {
     #[serde(flatten)]
     claim: C,
     exp: u64,
-    #[serde(default)]
     nbf: u64,
+}
+
+/// When a token is valid, in seconds since 1970. RFC 7519 allows fractions.
+#[derive(Deserialize)]
+struct Validity {
+    exp: f64,
+    #[serde(default)]
+    nbf: f64,
 }
 
 /// Tells the kinds of token apart, also if their other claims are invalid.
@@ -174,10 +181,11 @@ impl TokenKey {
         let cause = match shown.map(|token| self.verified_claims(token)) {
             None => "is missing",
             Some(None) => "has an invalid signature or format",
-            Some(Some(claims)) if !claims.cover(wanted) => "does not cover this request",
-            Some(Some(claims)) if now_secs < claims.nbf => "is not valid yet",
-            Some(Some(claims)) if now_secs >= claims.exp => "has expired",
-            Some(Some(_)) => return Ok(()),
+            Some(Some((claim, _))) if !claim.covers(wanted) => "does not cover this request",
+            Some(Some((_, validity))) => match validity.check(now_secs) {
+                Ok(()) => return Ok(()),
+                Err(cause) => cause,
+            },
         };
         let Claim { fid, may_list, .. } = wanted;
         let by = if may_list { "/dir/assign?cm=true" } else { "/dir/assign" };
@@ -217,25 +225,24 @@ impl TokenKey {
         let markers = serde_json::from_slice::<Markers>(&json).ok();
         let Some(markers) = markers.filter(kind.is_marked) else { return Ok(None) };
         let latest_secs = now_secs + (kind.max_validity + CLOCK_SKEW).as_secs();
-        let cause = match serde_json::from_slice::<Claims<L>>(&json) {
+        let cause = match parse_claims::<L>(&json) {
             _ if markers.download.is_some() && markers.fid.is_some() => {
                 "has the claim fid".to_owned()
             }
             Err(error) => format!("has invalid claims ({error})"),
-            Ok(claims) if now_secs < claims.nbf => "is not valid yet".to_owned(),
-            Ok(claims) if now_secs >= claims.exp => "has expired".to_owned(),
-            Ok(claims) if claims.exp > latest_secs => {
+            Ok((_, validity)) if let Err(cause) = validity.check(now_secs) => cause.to_owned(),
+            Ok((_, validity)) if validity.exp > latest_secs as f64 => {
                 format!("lasts longer than {} hours", kind.max_validity.as_secs() / 3600)
             }
-            Ok(Claims { claim, exp, .. }) => {
-                return Ok(Some(ValidLink { claims: claim, expires_at_secs: exp }));
+            Ok((claims, validity)) => {
+                return Ok(Some(ValidLink { claims, expires_at_secs: validity.exp as u64 }));
             }
         };
         Err(Problem::new(Code::Unauthorized, format!("the {} {cause}: ask for another", kind.name)))
     }
 
-    fn verified_claims(&self, token: &str) -> Option<Claims> {
-        serde_json::from_slice(&self.verified_json(token)?).ok()
+    fn verified_claims(&self, token: &str) -> Option<(Claim, Validity)> {
+        parse_claims(&self.verified_json(token)?).ok()
     }
 
     fn verified_json(&self, token: &str) -> Option<Vec<u8>> {
@@ -245,10 +252,27 @@ impl TokenKey {
     }
 }
 
-impl Claims {
-    fn cover(&self, wanted: Claim) -> bool {
-        let claim = self.claim;
-        claim.fid == wanted.fid && claim.more >= wanted.more && (claim.may_list || !wanted.may_list)
+/// Parses the JSON twice, because `#[serde(flatten)]` would allocate a copy of each claim.
+fn parse_claims<C: DeserializeOwned>(json: &[u8]) -> serde_json::Result<(C, Validity)> {
+    Ok((serde_json::from_slice(json)?, serde_json::from_slice(json)?))
+}
+
+impl Claim {
+    fn covers(self, wanted: Self) -> bool {
+        self.fid == wanted.fid && self.more >= wanted.more && (self.may_list || !wanted.may_list)
+    }
+}
+
+impl Validity {
+    fn check(&self, now_secs: u64) -> Result<(), &'static str> {
+        // The clock has whole seconds, so a token that was signed in this one must pass.
+        if now_secs < self.nbf as u64 {
+            Err("is not valid yet")
+        } else if now_secs as f64 >= self.exp {
+            Err("has expired")
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -312,6 +336,8 @@ mod tests {
         }
         let claims = format!(r#"{{"fid":"3,01637037d6","exp":{}}}"#, NOW + 1);
         assert!(passes(&token("secret", HEAD, &claims), fid), "as others sign it");
+        let fractions = format!(r#"{{"fid":"3,01637037d6","nbf":{NOW}.25,"exp":{NOW}.75}}"#);
+        assert!(passes(&token("secret", HEAD, &fractions), fid), "as Python's time() has them");
         for (what, token) in [
             ("nothing", String::new()),
             ("another key", token("secreT", HEAD, &claims)),

@@ -3,7 +3,7 @@
 //! The first server checks the token. If some collections are public, it lets a read without a valid
 //! token pass, marked as [`PublicOnly`]. Only a server that has the volume knows its collection.
 
-use axum::http::request::Parts;
+use axum::http::{Uri, request::Parts};
 use dulse_image::link_query;
 use dulse_shared::{
     net::{
@@ -21,9 +21,9 @@ use super::{
 };
 use crate::engine::volume::Volume;
 
-/// Marks a read without a valid token, and has its error for a private file.
+/// Marks a read without a valid token, and has the error of the token that it shows.
 #[derive(Clone)]
-pub(super) struct PublicOnly(pub(super) Problem);
+pub(super) struct PublicOnly(pub(super) Option<Problem>);
 
 /// Marks a read by a download link, and has the link's expiry in seconds since 1970.
 #[derive(Clone, Copy)]
@@ -32,11 +32,25 @@ pub(super) struct LinkExpiry(pub(super) u64);
 pub(super) fn admit(port: &PublicPort, request: &mut Parts) -> Result<(), Problem> {
     let tokens = &port.settings.tokens;
     let Some(key) = &tokens.read else { return Ok(()) };
-    let checked = follow_link(port, key, request)
-        .and_then(|is_link| if is_link { Ok(()) } else { check_token(port, request) });
+    let has_public_files = !tokens.public_collections.is_empty();
+    let jwt = Query::new(request.uri.query()).value("jwt");
+    let link = match shown_token(jwt.as_deref(), &request.headers) {
+        Some(token) => follow_link(port, key, &request.uri, token),
+        None if has_public_files => {
+            request.extensions.insert(PublicOnly(None));
+            return Ok(());
+        }
+        None => Ok(None),
+    };
+    let checked = link.and_then(|link| {
+        let Some((target, expiry)) = link else { return check_token(port, request) };
+        request.uri = target;
+        request.extensions.insert(expiry);
+        Ok(())
+    });
     match checked {
-        Err(refusal) if !tokens.public_collections.is_empty() => {
-            request.extensions.insert(PublicOnly(refusal));
+        Err(refusal) if has_public_files => {
+            request.extensions.insert(PublicOnly(Some(refusal)));
             Ok(())
         }
         checked => checked,
@@ -51,7 +65,9 @@ pub(super) fn check_volume(
     volume: &Volume,
 ) -> Result<(), Problem> {
     match request.extensions.get() {
-        Some(PublicOnly(refusal)) if !is_listed(port, volume) => Err(refusal.clone()),
+        Some(PublicOnly(refusal)) if !is_listed(port, volume) => {
+            refusal.clone().map_or_else(|| check_token(port, request), Err)
+        }
         _ => Ok(()),
     }
 }
@@ -61,26 +77,30 @@ pub(super) fn is_listed(port: &PublicPort, volume: &Volume) -> bool {
     port.settings.tokens.public_collections.contains(volume.collection())
 }
 
-/// Replaces the request's target by that of its download link. Returns whether it shows one.
-fn follow_link(port: &PublicPort, key: &TokenKey, request: &mut Parts) -> Result<bool, Problem> {
-    let jwt = Query::new(request.uri.query()).value("jwt");
-    let Some(token) = shown_token(jwt.as_deref(), &request.headers) else { return Ok(false) };
+/// The target that replaces `asked`, and its expiry. `None` if `token` is no download link.
+fn follow_link(
+    port: &PublicPort,
+    key: &TokenKey,
+    asked: &Uri,
+    token: &str,
+) -> Result<Option<(Uri, LinkExpiry)>, Problem> {
     let Some(link) = key.download_link(token, port.settings.clock.wall_secs())? else {
-        return Ok(false);
+        return Ok(None);
     };
     let ValidLink { claims: DownloadLink { fid, query }, expires_at_secs } = link;
-    if NeedlePath::parse(&needle_path::decode(request.uri.path())?)?.fid != fid {
+    if NeedlePath::parse(&needle_path::decode(asked.path())?)?.fid != fid {
         return Err(Problem::new(Code::Unauthorized, "the download link is for another file"));
     }
     let mut target = format!("/{fid}?jwt={token}");
     if !query.is_empty() {
         target = format!("{target}&{}", link_query(form_urlencoded::parse(query.as_bytes()))?);
     }
-    if request.uri.path_and_query().is_none_or(|asked| asked.as_str() != target) {
+    let target = if asked.path_and_query().is_some_and(|asked| asked.as_str() == target) {
+        asked.clone()
+    } else {
         let invalid =
             |_| Problem::new(Code::Unauthorized, "the download link is not valid in a URL");
-        request.uri = target.parse().map_err(invalid)?;
-    }
-    request.extensions.insert(LinkExpiry(expires_at_secs));
-    Ok(true)
+        target.parse().map_err(invalid)?
+    };
+    Ok(Some((target, LinkExpiry(expires_at_secs))))
 }

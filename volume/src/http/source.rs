@@ -85,9 +85,8 @@ impl NeedleSource for PublicManifest {
             let mut request = manifest::unsigned_request(Method::GET, fid)
                 .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
             request.headers = headers;
-            request
-                .extensions
-                .insert(PublicOnly(Problem::new(Code::Unauthorized, "it is private")));
+            let refusal = Problem::new(Code::Unauthorized, "it is private");
+            request.extensions.insert(PublicOnly(Some(refusal)));
             manifest::ask(self.0, request).await
         })
     }
