@@ -1,8 +1,10 @@
-//! Durable creation and exclusive locking of directories, temporary files, and the classes of disk
-//! errors.
+//! Durable creation and exclusive locking of directories, temporary files, the classes of disk
+//! errors, and the tests that notice a stalled or failed disk.
 
 mod failure;
 mod pinned;
+pub mod probe;
+pub mod progress;
 mod temporary;
 
 use std::{

@@ -1,4 +1,5 @@
-//! Parses durations in settings, such as `90s`, `1h30m`, `1.5h` and `10 min`.
+//! Parses durations in settings, such as `90s`, `1h30m`, `1.5h` and `10 min`, and formats them for
+//! messages.
 
 use std::time::Duration;
 
@@ -12,6 +13,16 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     millis(text.trim()).map(Duration::from_millis).ok_or_else(|| {
         format!("invalid duration {text:?}: expected a value such as 30s, 10m, 1h30m or 7d, up to 36500d")
     })
+}
+
+/// Formats a duration in a single unit, such as `5 min`.
+pub fn in_words(secs: u64) -> String {
+    match secs {
+        0..120 => format!("{secs} s"),
+        120..7_200 => format!("{} min", secs / 60),
+        7_200..172_800 => format!("{} h", secs / 3_600),
+        _ => format!("{} days", secs / 86_400),
+    }
 }
 
 fn millis(text: &str) -> Option<u64> {

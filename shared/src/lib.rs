@@ -2,7 +2,6 @@
 //!
 //! - [`id`]: needle keys, fids, volume ids, replica placement and TTL.
 //! - [`wire`]: the JSON bodies of HTTP requests and responses.
-//! - [`protocol`]: the private messages between servers.
 //! - [`net`]: listeners, peer clients, background tasks and telemetry.
 //! - [`disk`]: durable creation and locking of directories.
 //! - [`traffic`] and [`history`]: request counters, and their time series for graphs.
@@ -27,8 +26,7 @@ pub mod platform;
 pub mod plural;
 #[cfg(feature = "process")]
 pub mod process;
-pub mod protocol;
-mod runtime;
+pub mod runtime;
 pub mod shell;
 pub mod size;
 pub mod terminal;

@@ -130,7 +130,6 @@ const LAYERS: &[(&str, &[&str])] = &[
         "shared/src/",
         &[
             "process",
-            "protocol",
             "net",
             "form",
             "history",

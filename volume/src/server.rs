@@ -17,6 +17,7 @@ use dulse_shared::{
     clock::Clock,
     history::{History, Look},
     net::{
+        access::Protections,
         gateway::{gateway_routes, trusted_routes},
         metered::Metered,
         metrics::{Metrics, RequestMetrics},
@@ -24,9 +25,8 @@ use dulse_shared::{
         port::{BindError, Port},
         tasks::Tasks,
     },
-    protocol::{access::Protections, undelete::DEFAULT_KEEP_DELETED},
     traffic::TrafficCounter,
-    wire::{DirReport, Incarnation, Warning},
+    wire::{DirReport, Incarnation, Warning, undelete::DEFAULT_KEEP_DELETED},
 };
 use futures_util::future::BoxFuture;
 use tokio::{

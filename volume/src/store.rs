@@ -37,8 +37,10 @@ use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
     net::gateway::PLAIN_KEY_BIT,
-    protocol::replicas::SetAsideReplica,
-    wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport, VolumeState},
+    wire::{
+        DirReport, UnservedVolume, VolumeConfig, VolumeReport, VolumeState,
+        replicas::SetAsideReplica,
+    },
 };
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;

@@ -12,9 +12,8 @@ use axum::{
 use dulse_s3::HttpTransport;
 use dulse_shared::{
     id::{Fid, Ttl},
-    protocol::needle_restore::RestoreMode,
     shell::ShellCommand,
-    wire::{Code, Problem},
+    wire::{Code, Problem, needle_restore::RestoreMode},
 };
 use dulse_volume::{
     http::{

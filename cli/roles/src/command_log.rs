@@ -21,7 +21,7 @@ use dulse_shared::{
     eprintln, platform,
     plural::counted,
     process::one_line,
-    protocol::status::{CommandReport, LineDelivery, command_event},
+    wire::status::{CommandReport, LineDelivery, command_event},
 };
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::timeout};

@@ -20,8 +20,10 @@ use dulse_client::{
 };
 use dulse_shared::{
     id::{ClusterId, Collection, NeedleKey, VolumeId},
-    net::peer::{CallError, PeerError},
-    protocol::call::CallClient,
+    net::{
+        call::CallClient,
+        peer::{CallError, PeerError},
+    },
     wire::{
         Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan, route,
     },

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dulse_shared::{
     clock::Clock,
     net::peer::PeerError,
-    protocol::clock_report::{CLOCK_TOLERANCE, ClockReport},
+    wire::clock_report::{CLOCK_TOLERANCE, ClockReport},
 };
 use futures_util::future::join_all;
 

@@ -8,14 +8,12 @@ use dulse_shared::{
         gateway::TRUSTED_PREFIX,
         public_url::{host_of, with_host},
     },
-    protocol::{
-        pending_copies::PendingCopies,
-        server_state::ServerState,
-        status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
-    },
     wire::{
         CodingStatus, DirReport, EventTargetStatus, FeatureLevel, FindingCode, Location,
         MasterReport, S3Status, Warning,
+        pending_copies::PendingCopies,
+        server_state::ServerState,
+        status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
     },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};

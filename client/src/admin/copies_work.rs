@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     net::peer::PeerError,
-    protocol::replicas::PROGRESS_ROUTE,
-    wire::{ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles, route},
+    wire::{
+        ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles,
+        replicas::PROGRESS_ROUTE, route,
+    },
 };
 
 use crate::{error::ClientError, files::client::Client};

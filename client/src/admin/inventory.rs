@@ -1,6 +1,6 @@
 //! The disk usage, gateways and versions in `/cluster/health`.
 
-use dulse_shared::protocol::inventory::{DiskUsage, GatewayStatus, Process};
+use dulse_shared::wire::inventory::{DiskUsage, GatewayStatus, Process};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default, Serialize, Deserialize)]

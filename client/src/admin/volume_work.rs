@@ -8,9 +8,9 @@ use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
-    protocol::awaited_job::{AwaitedJob, JobStatus},
     wire::{
         FindingCode, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum,
+        awaited_job::{AwaitedJob, JobStatus},
         route,
     },
 };

@@ -11,8 +11,7 @@ use dulse_shared::{
     id::{Fid, Ts, VolumeId},
     net::peer::PeerError,
     plural::counted,
-    protocol::{erase::DeleteVersions, listing::ListedNeedle, undelete::Search},
-    wire::Code,
+    wire::{Code, erase::DeleteVersions, listing::ListedNeedle, undelete::Search},
 };
 
 use super::{

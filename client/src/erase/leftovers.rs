@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 
 use dulse_shared::{
     id::{Fid, Ts},
-    protocol::chunk_mark::UploadId,
+    wire::chunk_mark::UploadId,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

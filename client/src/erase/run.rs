@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use dulse_shared::{
     id::VolumeId,
-    protocol::erase::{EmptyTrash, TrashEntry},
-    wire::VolumeVacuum,
+    wire::{
+        VolumeVacuum,
+        erase::{EmptyTrash, TrashEntry},
+    },
 };
 use tokio::time::Instant;
 

@@ -8,8 +8,10 @@ use std::{
 
 use dulse_shared::{
     id::{Ts, VolumeId},
-    protocol::erase::{Survey, SurveyRequest, SurveyedReplica, TrashEntry, TrashKind},
-    wire::{GenerationId, Inventory},
+    wire::{
+        GenerationId, Inventory,
+        erase::{Survey, SurveyRequest, SurveyedReplica, TrashEntry, TrashKind},
+    },
 };
 use futures_util::future::join_all;
 

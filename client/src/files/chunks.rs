@@ -7,8 +7,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
-    protocol::chunk_mark::UploadId,
-    wire::{Chunk, ChunkList},
+    wire::{Chunk, ChunkList, chunk_mark::UploadId},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 

@@ -19,8 +19,7 @@ use dulse_shared::{
         public_url::direct_address,
         token::bearer,
     },
-    protocol::chunk_mark::UploadId,
-    wire::{AssignResponse, Code},
+    wire::{AssignResponse, Code, chunk_mark::UploadId},
 };
 use futures_util::{Stream, StreamExt, stream};
 use serde::Serialize;

@@ -10,11 +10,11 @@ use std::{
 use dulse_shared::{
     id::{Collection, Fid, VolumeId},
     plural::counted,
-    protocol::{
+    wire::{
+        Code, VolumeSpec,
         chunk_mark::UploadId,
         listing::{ListedNeedle, ROUTE},
     },
-    wire::{Code, VolumeSpec},
 };
 use futures_util::{StreamExt, stream};
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io, time::SystemTime};
 
 use dulse_shared::{
     id::{Collection, Fid},
-    protocol::listing::ListedNeedle,
+    wire::listing::ListedNeedle,
 };
 
 use super::{

@@ -11,7 +11,7 @@ use std::{
 use dulse_shared::{
     id::{Collection, Fid, Ts, VolumeId},
     plural::counted,
-    protocol::listing::ListedNeedle,
+    wire::listing::ListedNeedle,
 };
 
 use super::{fetch::Spooled, files::ListedFile, wanted::Wanted};

@@ -7,7 +7,7 @@ use std::{
 
 use dulse_shared::{
     id::{Fid, NeedleKey},
-    protocol::{
+    wire::{
         chunk_mark::UploadId,
         listing::{ListedNeedle, ListingLine},
     },

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use dulse_shared::{id::Ts, protocol::undelete::DiskSpace};
+use dulse_shared::{id::Ts, wire::undelete::DiskSpace};
 
 use super::{
     history::{Findings, ServerNumber},
@@ -89,7 +89,7 @@ pub(super) fn saved_files(plan: &FilePlan<'_>) -> impl Iterator<Item = (ServerNu
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::protocol::undelete::SearchLine;
+    use dulse_shared::wire::undelete::SearchLine;
 
     use super::*;
     use crate::undelete::{

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dulse_shared::{
     id::{Fid, Ts, VolumeId},
     plural::counted,
-    protocol::clock_report::CLOCK_TOLERANCE,
+    wire::clock_report::CLOCK_TOLERANCE,
 };
 
 use super::{

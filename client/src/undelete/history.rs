@@ -7,7 +7,7 @@ use std::{
 
 use dulse_shared::{
     id::{Fid, Ts, VolumeId},
-    protocol::undelete::{Period, RecordPlace, SearchLine, Version},
+    wire::undelete::{Period, RecordPlace, SearchLine, Version},
 };
 
 use crate::time_range::TimeRange;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dulse_shared::{
     id::{Fid, Ts},
-    protocol::undelete::Version,
+    wire::undelete::Version,
 };
 
 use super::history::{EndedVersion, Findings, History, is_same};
@@ -148,7 +148,7 @@ fn chunk_version(
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::protocol::{chunk_mark::UploadId, undelete::SearchLine};
+    use dulse_shared::wire::{chunk_mark::UploadId, undelete::SearchLine};
 
     use super::*;
     use crate::undelete::testing::{deleted, fid, found, overwritten, version};

@@ -7,7 +7,7 @@ use std::{
 
 use dulse_shared::{
     id::{Collection, Fid, Ts},
-    protocol::clock_report::CLOCK_TOLERANCE,
+    wire::clock_report::CLOCK_TOLERANCE,
 };
 
 use super::{

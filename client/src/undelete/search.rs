@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::{body::Body, http::Request};
 use dulse_shared::{
     id::{Collection, Fid, Ts, VolumeId},
-    protocol::{
+    wire::{
+        FeatureLevel, VolumeSpec,
         listing::ListedNeedle,
         undelete::{Search, SearchLine},
     },
-    wire::{FeatureLevel, VolumeSpec},
 };
 use futures_util::future::join_all;
 use parking_lot::Mutex;

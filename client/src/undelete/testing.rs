@@ -2,7 +2,7 @@
 
 use dulse_shared::{
     id::{Fid, Ts},
-    protocol::{
+    wire::{
         listing::ListedNeedle,
         undelete::{RecordPlace, SearchLine, Version},
     },

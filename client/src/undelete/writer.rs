@@ -7,8 +7,10 @@ use std::{
 
 use dulse_shared::{
     id::{Ts, VolumeId},
-    protocol::undelete::{DiskSpace, Undelete},
-    wire::Code,
+    wire::{
+        Code,
+        undelete::{DiskSpace, Undelete},
+    },
 };
 use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
 use parking_lot::Mutex;

@@ -18,12 +18,13 @@ use dulse_shared::{
     clock::Clock,
     history::{History, Look},
     net::{
+        access::Protections,
+        call::CallClient,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
         port::Port,
         tasks::Tasks,
     },
-    protocol::{access::Protections, call::CallClient},
 };
 
 use super::{

@@ -5,8 +5,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use dulse_master_raft::finding::Finding;
 use dulse_shared::{
     net::metrics::{Metrics, encode_family, encode_gauge},
-    protocol::{pending_copies::CopyFigures, status::DestinationStatus},
-    wire::Condition,
+    wire::{Condition, pending_copies::CopyFigures, status::DestinationStatus},
 };
 use parking_lot::Mutex;
 use prometheus_client::{

@@ -6,9 +6,9 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::ClusterId,
     net::address::ServerAddress,
-    protocol::disk_progress::DiskStatus,
     wire::{ChangeMasters, Code, FindingCode, MasterReport, Problem, Row, Timeline},
 };
 use futures_util::{FutureExt, future::BoxFuture};

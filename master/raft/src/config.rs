@@ -7,8 +7,7 @@ use dulse_shared::{
     net::{
         address::ServerAddress, admin_key::AdminKey, listening::Listening, trust::TrustedClients,
     },
-    protocol::undelete::DEFAULT_KEEP_DELETED,
-    wire::ErasurePolicy,
+    wire::{ErasurePolicy, undelete::DEFAULT_KEEP_DELETED},
 };
 
 /// The default number of log entries between snapshots. It keeps the in-memory log, and its replay

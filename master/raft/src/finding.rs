@@ -6,9 +6,8 @@ use std::{borrow::Cow, ffi::OsStr};
 use dulse_shared::{
     id::VolumeId,
     plural::listed,
-    protocol::status::FindingSummary,
     shell::ShellCommand,
-    wire::{FindingCode, Severity},
+    wire::{FindingCode, Severity, status::FindingSummary},
 };
 use serde::{Deserialize, Serialize};
 

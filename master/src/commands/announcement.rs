@@ -8,8 +8,10 @@ use std::time::Duration;
 use dulse_master_core::cluster::Cluster;
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
-    protocol::status::{CommandReport, LineDelivery, command_event},
-    wire::{Code, EventKind, Problem, bounded_sentence},
+    wire::{
+        Code, EventKind, Problem, bounded_sentence,
+        status::{CommandReport, LineDelivery, command_event},
+    },
 };
 use futures_util::future::join_all;
 use tokio::time::timeout;

@@ -17,8 +17,10 @@ use dulse_master_core::{
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, peer::PeerClient, public_url::host_of},
-    protocol::status::QUORUM_MASTER_SILENCE_MS,
-    wire::{ChangeMasters, Code, FindingCode, MasterReport, MasterRole, Problem},
+    wire::{
+        ChangeMasters, Code, FindingCode, MasterReport, MasterRole, Problem,
+        status::QUORUM_MASTER_SILENCE_MS,
+    },
 };
 use futures_util::future::join_all;
 

@@ -3,8 +3,8 @@
 use dulse_master_core::{cluster::Cluster, topology::addresses::find_servers};
 use dulse_master_raft::cluster_state::Command;
 use dulse_shared::{
+    duration::in_words,
     id::ServerId,
-    net::pages::in_words,
     wire::{Code, Problem},
 };
 

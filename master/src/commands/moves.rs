@@ -24,8 +24,10 @@ use dulse_master_raft::cluster_state::{ClusterState, Command, Move, desired::Des
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
-    protocol::verification::VerificationProgress,
-    wire::{Code, CopiesChanged, DiskType, Problem, ShardId, VolumeConfig, VolumeState},
+    wire::{
+        Code, CopiesChanged, DiskType, Problem, ShardId, VolumeConfig, VolumeState,
+        verification::VerificationProgress,
+    },
 };
 
 use super::response::completed;

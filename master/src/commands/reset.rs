@@ -25,8 +25,11 @@ use dulse_master_raft::cluster_state::{
 use dulse_shared::{
     id::{ServerId, VolumeId},
     net::peer::PeerClient,
-    protocol::replicas::{ChosenReplica, NamedReplica, ReplicaStatus},
-    wire::{Code, Epoch, GenerationId, LEASE, Member, Problem, VolumeConfig, route},
+    wire::{
+        Code, Epoch, GenerationId, LEASE, Member, Problem, VolumeConfig,
+        replicas::{ChosenReplica, NamedReplica, ReplicaStatus},
+        route,
+    },
 };
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;

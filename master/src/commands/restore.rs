@@ -10,9 +10,8 @@ use dulse_master_core::{
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerClient,
-    protocol::replicas::NamedReplica,
     shell::ShellCommand,
-    wire::{Code, Condition, Problem, RestoreVolume},
+    wire::{Code, Condition, Problem, RestoreVolume, replicas::NamedReplica},
 };
 
 use super::reset::ResetChoice;

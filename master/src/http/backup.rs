@@ -20,10 +20,10 @@ use dulse_master_raft::cluster_state::{
 };
 use dulse_shared::{
     id::VolumeId,
-    protocol::status::{BackupReport, DestinationReport, FileSystem, SharedFileSystem},
     wire::{
         ClusterIntent, ClusterSettings, Code, Inventory, NextIds, Problem, RestoreTarget,
         RestoreVolume, RestoredSetting, route,
+        status::{BackupReport, DestinationReport, FileSystem, SharedFileSystem},
     },
 };
 

@@ -13,8 +13,10 @@ use axum::{
     routing::get,
 };
 use dulse_shared::{
-    net::pages::{PageFrame, page},
-    protocol::wrong_port::{is_s3_request, refuse_s3},
+    net::{
+        pages::{PageFrame, page},
+        wrong_port::{is_s3_request, refuse_s3},
+    },
     wire::Problem,
 };
 

@@ -14,7 +14,7 @@ use dulse_shared::{
     shell::ShellCommand,
 };
 
-use dulse_shared::protocol::server_state::ServerState;
+use dulse_shared::wire::server_state::ServerState;
 
 use super::{master_list::MasterRow, server_list::ServerRow};
 

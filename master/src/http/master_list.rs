@@ -6,8 +6,7 @@ use dulse_master_core::{
 };
 use dulse_shared::{
     net::address::ServerAddress,
-    protocol::server_state::ServerState,
-    wire::{MasterReport, MasterRole},
+    wire::{MasterReport, MasterRole, server_state::ServerState},
 };
 
 pub(super) struct MasterRow {

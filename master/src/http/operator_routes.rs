@@ -14,15 +14,12 @@ use dulse_master_core::{
         state::{HandlerContext, HttpState},
     },
 };
-use dulse_shared::{
-    protocol::{
-        replicas::PROGRESS_ROUTE,
-        status::{CommandReport, LineDelivery},
-    },
-    wire::{
-        ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
-        FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery, route,
-    },
+use dulse_shared::wire::{
+    ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
+    FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery,
+    replicas::PROGRESS_ROUTE,
+    route,
+    status::{CommandReport, LineDelivery},
 };
 
 use super::actions::{self, MAX_ACTION_BYTES};

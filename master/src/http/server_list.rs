@@ -19,7 +19,7 @@ use dulse_shared::{
         pages::{PageFrame, page},
         table::Table,
     },
-    protocol::{inventory::Usage, server_state::ServerState},
+    wire::{inventory::Usage, server_state::ServerState},
 };
 
 use super::{

@@ -32,10 +32,14 @@ use dulse_master_raft::cluster_state::{
 use dulse_shared::{
     clock::Clock,
     history::History,
-    net::{gateway::Caller, metrics::Metrics, peer::PeerClient, tasks::Tasks, token::TokenKeys},
-    protocol::{
+    net::{
         call::CallClient,
+        gateway::Caller,
         heartbeat::{HeartbeatReply, HeartbeatRequest, Refusal, ServerFacts},
+        metrics::Metrics,
+        peer::PeerClient,
+        tasks::Tasks,
+        token::TokenKeys,
     },
     wire::{
         AssignResponse, Code, CreateVolume, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation,
@@ -257,7 +261,7 @@ impl Rig {
         let incarnation = heartbeat.incarnation;
         *self.fake.identity.lock() = Some(ServerIdentity { server, incarnation });
         let body = HeartbeatRequest { report: heartbeat.clone(), facts: ServerFacts::default() };
-        let request = Request::post(dulse_shared::protocol::heartbeat::ROUTE)
+        let request = Request::post(dulse_shared::net::heartbeat::ROUTE)
             .header("content-type", "application/json")
             .header("dulse-feature-level", FeatureLevel::HIGHEST.0)
             .body(Body::from(serde_json::to_vec(&body).unwrap()));
@@ -1253,7 +1257,7 @@ async fn a_heartbeat_names_one_file_system_per_directory_or_none() {
     for (seq, (file_systems, expected)) in (1..).zip(cases) {
         let report = Heartbeat { dirs: vec![dir(1, 0); 2], ..rig.heartbeat(seq, 1) };
         let facts = ServerFacts { file_systems, ..ServerFacts::default() };
-        let request = Request::post(dulse_shared::protocol::heartbeat::ROUTE)
+        let request = Request::post(dulse_shared::net::heartbeat::ROUTE)
             .header("content-type", "application/json")
             .header("dulse-feature-level", FeatureLevel::HIGHEST.0)
             .body(Body::from(serde_json::to_vec(&HeartbeatRequest { report, facts }).unwrap()));

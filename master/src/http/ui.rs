@@ -28,8 +28,8 @@ use dulse_shared::{
         pages::{PageFrame, graphs, page},
         table::{Column, FIELDS, Table},
     },
-    protocol::status::{AttentionLevel, HealthState, StatusLine},
     shell::ShellCommand,
+    wire::status::{AttentionLevel, HealthState, StatusLine},
 };
 
 use super::{

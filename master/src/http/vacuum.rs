@@ -14,8 +14,11 @@ use dulse_master_core::http::{
 };
 use dulse_shared::{
     net::peer::PeerError,
-    protocol::awaited_job::{AwaitedJob, JobStatus},
-    wire::{Code, Problem, StartVacuum, VacuumReport, route},
+    wire::{
+        Code, Problem, StartVacuum, VacuumReport,
+        awaited_job::{AwaitedJob, JobStatus},
+        route,
+    },
 };
 use futures_util::future::join_all;
 

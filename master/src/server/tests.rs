@@ -6,8 +6,13 @@ use dulse_master_core::testing::{foreign, heartbeat, report};
 use dulse_master_raft::config::{MasterConfig, MasterOptions};
 use dulse_shared::{
     clock::Clock,
-    net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks},
-    protocol::heartbeat::{HeartbeatReply, HeartbeatRequest, ROUTE, ServerFacts},
+    net::{
+        heartbeat::{HeartbeatReply, HeartbeatRequest, ROUTE, ServerFacts},
+        listening::Listening,
+        metrics::Metrics,
+        peer::PeerClient,
+        tasks::Tasks,
+    },
     wire::{Code, Condition, ForeignVolume, Heartbeat, HeartbeatAnswer, ProblemBody, VolumeReport},
 };
 use serde_json::Value;

@@ -1,10 +1,14 @@
-//! Listening, calling peers, background tasks, telemetry.
+//! Listening, calling peers, background tasks, telemetry, and the messages that contain the settings
+//! of ports.
 
+pub mod access;
 pub mod address;
 pub mod admin_key;
 pub mod batcher;
 pub mod body_budget;
+pub mod body_custody;
 pub mod caching;
+pub mod call;
 pub mod cluster_identity;
 pub mod cluster_secret;
 mod cluster_trust;
@@ -15,8 +19,10 @@ pub mod download_link;
 pub mod feature_level;
 pub mod gateway;
 mod head_timer;
+pub mod heartbeat;
 mod idle_connections;
 pub mod incoming;
+pub mod json_request;
 pub mod listening;
 pub mod metered;
 pub mod metrics;
@@ -45,5 +51,7 @@ pub mod telemetry;
 pub mod token;
 pub mod trust;
 pub mod upload_link;
+pub mod upload_query;
 pub mod wildcard;
 mod write_limit;
+pub mod wrong_port;

@@ -12,6 +12,7 @@ use axum::{
 use http::{HeaderValue, Uri, header};
 
 use crate::{
+    duration::in_words,
     history::{History, Span},
     size::ByteSize,
     wire::{Code, DirReport, Problem},
@@ -174,16 +175,6 @@ pub fn page(html: Result<String, impl Display>) -> Result<Response, Problem> {
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
     ];
     Ok((headers, html).into_response())
-}
-
-/// Formats a duration in a single unit, such as `5 min`.
-pub fn in_words(secs: u64) -> String {
-    match secs {
-        0..120 => format!("{secs} s"),
-        120..7_200 => format!("{} min", secs / 60),
-        7_200..172_800 => format!("{} h", secs / 3_600),
-        _ => format!("{} days", secs / 86_400),
-    }
 }
 
 #[cfg(test)]

@@ -1,38 +1,58 @@
-//! The JSON types of HTTP requests and responses.
+//! The JSON types of HTTP requests and responses. They are data only.
+//!
+//! Their JSON must stay readable during a rolling upgrade, so a new field needs a default, and a
+//! new variant needs a feature level.
 
 mod assign;
+pub mod awaited_job;
 mod backup;
 mod catalog;
 mod catalog_position;
+pub mod chunk_mark;
+pub mod clock_report;
 mod cluster;
 mod cluster_change;
 mod coding;
+pub mod coding_poll;
 mod coding_status;
 mod coding_work;
 mod condition;
+pub mod corruption;
+pub mod erase;
 mod event;
 mod event_status;
 mod feature_level;
 mod finding;
 mod gateway_report;
 mod heartbeat;
+pub mod inventory;
 mod job;
 mod lineage;
+pub mod listing;
 mod lookup;
+pub mod marks;
 mod masters;
 mod member;
 pub mod mirror;
+pub mod needle_restore;
+pub mod pending_copies;
 mod problem;
 mod recovery;
 mod replica;
+pub mod replicas;
 mod restart;
 mod roster;
 pub mod route;
 mod s3_status;
 mod scrub;
+pub mod server_state;
+pub mod staging;
+pub mod status;
 mod timeline;
+pub mod undelete;
 mod upload;
 mod vacuum;
+pub mod verification;
 mod volume;
 mod watch;
 

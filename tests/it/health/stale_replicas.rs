@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use dulse_shared::{protocol::heartbeat, wire::FeatureLevel};
+use dulse_shared::{net::heartbeat, wire::FeatureLevel};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;

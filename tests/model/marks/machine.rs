@@ -1,9 +1,9 @@
 //! A volume server: its replica, if it has one, and the files that it has set aside. It calls the replica as the
 //! product's store does.
 
-use dulse_shared::{
-    protocol::marks::{CommitReport, Position, VolumeMark},
-    wire::{Epoch, Incarnation, LogReport, Member, VolumeState},
+use dulse_shared::wire::{
+    Epoch, Incarnation, LogReport, Member, VolumeState,
+    marks::{CommitReport, Position, VolumeMark},
 };
 use dulse_volume::replica::{Disposal, Event, StoredStanding};
 

@@ -5,9 +5,9 @@ use dulse_master_core::{
     plan::replication::{CopyView, VolumeView, plan_epoch},
 };
 use dulse_master_raft::cluster_state::{Command, NextEpoch, VolumeChange};
-use dulse_shared::{
-    protocol::marks::{CommitReport, Mark, VolumeMark},
-    wire::{Epoch, Incarnation, Member, VolumeConfig},
+use dulse_shared::wire::{
+    Epoch, Incarnation, Member, VolumeConfig,
+    marks::{CommitReport, Mark, VolumeMark},
 };
 
 use super::{

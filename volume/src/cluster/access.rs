@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use dulse_shared::{
-    net::{refusals::Refusals, trust::TrustedClients},
-    protocol::{access::Protections, heartbeat::Orders},
+    net::{access::Protections, heartbeat::Orders, refusals::Refusals, trust::TrustedClients},
     wire::{Code, FindingCode, Problem, Warning},
 };
 use parking_lot::RwLock;

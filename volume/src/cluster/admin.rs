@@ -10,8 +10,7 @@ use axum::{
 };
 use dulse_shared::{
     id::VolumeId,
-    net::feature_level::caller_level,
-    protocol::json_request::JsonRequest,
+    net::{feature_level::caller_level, json_request::JsonRequest},
     wire::{
         Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, LineageOffer, LineageReply,
         Problem, ScrubReport, ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport,

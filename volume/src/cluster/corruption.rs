@@ -1,6 +1,6 @@
 //! Lists a server's corrupt needles for its heartbeats.
 
-use dulse_shared::protocol::corruption::CorruptReplica;
+use dulse_shared::wire::corruption::CorruptReplica;
 
 use crate::store::{ReportTable, Store};
 

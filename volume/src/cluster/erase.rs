@@ -9,14 +9,14 @@ use axum::{
 };
 use dulse_shared::{
     id::VolumeId,
+    net::json_request::JsonRequest,
     plural::counted,
-    protocol::{
+    wire::{
+        Code, Problem,
         clock_report::ClockReport,
         erase::{DeleteVersions, EmptyTrash, Survey, SurveyRequest, SurveyedReplica},
-        json_request::JsonRequest,
         verification::VerificationProgress,
     },
-    wire::{Code, Problem},
 };
 
 use super::saved_copies::SavedFileCopier;

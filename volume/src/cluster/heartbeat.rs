@@ -16,9 +16,9 @@ use std::{
 use dulse_shared::{
     net::{
         address::ServerAddress,
+        heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal},
         public_url::{HOST_PLACEHOLDER, host_of},
     },
-    protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal},
     wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, Watch},
 };
 use tokio::sync::Notify;

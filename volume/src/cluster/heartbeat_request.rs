@@ -3,12 +3,14 @@
 use std::{sync::LazyLock, time::Duration};
 
 use dulse_shared::{
-    net::{peer::PeerError, public_tls::PublicTls, public_url::HOST_PLACEHOLDER},
-    platform,
-    protocol::{
+    net::{
         access::AccessReport,
         heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts},
+        peer::PeerError,
+        public_tls::PublicTls,
+        public_url::HOST_PLACEHOLDER,
     },
+    platform,
     wire::{Heartbeat, JobKind},
 };
 

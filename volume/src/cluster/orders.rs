@@ -2,7 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use dulse_shared::{id::VolumeId, protocol::marks::VolumeMark, wire::HeartbeatAnswer};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{HeartbeatAnswer, marks::VolumeMark},
+};
 use parking_lot::Mutex;
 
 use crate::{engine::marks::learn_mark, store::Store};

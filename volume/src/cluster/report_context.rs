@@ -11,9 +11,8 @@ use std::{
 use dulse_shared::{
     id::VolumeId,
     net::{peer::PeerClient, public_tls::PublicTls, tasks::Tasks},
-    protocol::verification::VerificationOrders,
     traffic::TrafficCounter,
-    wire::Incarnation,
+    wire::{Incarnation, verification::VerificationOrders},
 };
 use tokio::sync::watch;
 

@@ -20,12 +20,11 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Collection, Ts, VolumeId},
-    net::{peer::PeerClient, tasks::Tasks},
-    protocol::{
-        json_request::JsonRequest,
+    net::{json_request::JsonRequest, peer::PeerClient, tasks::Tasks},
+    wire::{
+        Code, Problem,
         undelete::{CopySavedFiles, DiskSpace, RecordLapse, SavedFilesCopied},
     },
-    wire::{Code, Problem},
 };
 use futures_util::{StreamExt, future::join_all, stream};
 use parking_lot::Mutex;

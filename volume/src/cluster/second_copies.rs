@@ -14,11 +14,11 @@ use axum::{
 };
 use dulse_shared::{
     id::{Cookie, Fid, NeedleKey, VolumeId},
-    protocol::{
-        json_request::JsonRequest,
+    net::json_request::JsonRequest,
+    wire::{
+        Code, Problem,
         replicas::{Differences, SecondCopies},
     },
-    wire::{Code, Problem},
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;

@@ -11,10 +11,10 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    protocol::{coding_poll::PollQuery, json_request::JsonRequest},
+    net::json_request::JsonRequest,
     wire::{
         Code, CodingOrder, CodingPoll, CodingReport, DiscardShards, DiskType, GenerationId,
-        Problem, ShardId,
+        Problem, ShardId, coding_poll::PollQuery,
     },
 };
 use futures_util::StreamExt;

@@ -20,9 +20,9 @@ use std::{
 use dulse_shared::{
     capacity::Work,
     clock::{BootTime, Clock},
-    disk::DiskFailure,
+    disk::{DiskFailure, progress::DiskProgress},
     id::ClusterId,
-    protocol::{access::Protections, disk_progress::DiskProgress},
+    net::access::Protections,
     wire::{DiskType, FeatureLevel, Timeline, bounded_sentence},
 };
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 
 use dulse_shared::{
     id::{ClusterId, ServerId},
-    protocol::access::Protections,
+    net::access::Protections,
     wire::{FeatureLevel, Timeline},
 };
 use serde::{Deserialize, Serialize};

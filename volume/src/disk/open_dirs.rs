@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::{disk::DiskFailure, id::ClusterId, protocol::access::Protections};
+use dulse_shared::{disk::DiskFailure, id::ClusterId, net::access::Protections};
 
 use super::{
     capacity::FileSystems,

@@ -14,9 +14,8 @@ use std::{
 };
 
 use dulse_shared::{
-    disk::{DirLock, create_dir, fsync_dir, lock_dir, parent},
+    disk::{DirLock, create_dir, fsync_dir, lock_dir, parent, progress::DiskProgress},
     platform::{StoragePool, evict, space_at, storage_pool_of},
-    protocol::disk_progress::DiskProgress,
 };
 use rustix::io::pwritev;
 

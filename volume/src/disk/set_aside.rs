@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_shared::protocol::replicas::{Differences, ReplicaContents, SetAsideReplica};
+use dulse_shared::wire::replicas::{Differences, ReplicaContents, SetAsideReplica};
 
 use super::{
     DataDir, Disk, VolumeName, durable_replace, read_small_file, trash::COMPANIONS, write_file,

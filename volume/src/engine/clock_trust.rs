@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use dulse_shared::{
     clock::{BootTime, Clock, Reading},
-    protocol::clock_report::{CLOCK_TOLERANCE, ClockReport},
+    wire::clock_report::{CLOCK_TOLERANCE, ClockReport},
 };
 use parking_lot::Mutex;
 

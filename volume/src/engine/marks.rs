@@ -3,12 +3,10 @@
 
 use std::{io, path::PathBuf};
 
-use dulse_shared::{
-    protocol::{
-        marks::{CommitReport, Position, VolumeMark},
-        replicas::{ChosenReplica, ReplicaContents, ReplicaStatus},
-    },
-    wire::{Condition, Epoch, LogReport, LogTip, VolumeState},
+use dulse_shared::wire::{
+    Condition, Epoch, LogReport, LogTip, VolumeState,
+    marks::{CommitReport, Position, VolumeMark},
+    replicas::{ChosenReplica, ReplicaContents, ReplicaStatus},
 };
 
 use super::{

@@ -3,7 +3,7 @@
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::ServerId,
-    protocol::staging::ORDER_LIFETIME,
+    wire::staging::ORDER_LIFETIME,
 };
 use parking_lot::Mutex;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dulse_shared::protocol::chunk_mark::UploadId;
+use dulse_shared::wire::chunk_mark::UploadId;
 
 use super::{MAX_PAIRS_LEN, NeedleMeta};
 

@@ -13,8 +13,7 @@ use axum::{
 };
 use dulse_shared::{
     id::VolumeId,
-    net::trust::FORWARDED,
-    protocol::body_custody::BodyCustody,
+    net::{body_custody::BodyCustody, trust::FORWARDED},
     wire::{Code, Epoch, Problem, VolumeConfig, VolumeState},
 };
 use tokio::time::{Instant, sleep};

@@ -9,8 +9,8 @@ use dulse_shared::{
     net::{
         token::{ValidLink, shown_token},
         upload_link::UploadLink,
+        upload_query::UploadQuery,
     },
-    protocol::upload_query::UploadQuery,
     wire::{Code, Problem},
 };
 

@@ -11,11 +11,11 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, NeedleKey, VolumeId},
-    protocol::{
+    wire::{
+        Code, Problem,
         listing::{ListedNeedle, ListingLine, ROUTE},
         undelete::Version,
     },
-    wire::{Code, Problem},
 };
 use serde::Deserialize;
 

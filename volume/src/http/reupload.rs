@@ -9,11 +9,11 @@ use axum::{
 };
 use dulse_shared::{
     form::disposition,
-    protocol::{
+    net::upload_query::UploadQuery,
+    wire::{
+        Code, Problem, ProblemBody,
         needle_restore::{self, RestoreMode},
-        upload_query::UploadQuery,
     },
-    wire::{Code, Problem, ProblemBody},
 };
 
 use crate::{

@@ -17,8 +17,8 @@ use dulse_shared::{
         gateway::{Caller, fid_api_closed},
         incoming::Incoming,
         server::Answer,
+        wrong_port::{is_s3_request, refuse_s3},
     },
-    protocol::wrong_port::{is_s3_request, refuse_s3},
     wire::{Code, Problem},
 };
 use futures_util::FutureExt;

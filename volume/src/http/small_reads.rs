@@ -14,8 +14,10 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
-    net::gateway::WholeNeedle,
-    protocol::call::{decode, encode, serve_calls},
+    net::{
+        call::{decode, encode, serve_calls},
+        gateway::WholeNeedle,
+    },
     wire::Problem,
 };
 use futures_util::FutureExt;

@@ -8,6 +8,7 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     history::History,
     net::{
+        call::CallClient,
         gateway::{Caller, ClusterPortClient},
         metrics::Metrics,
         peer::PeerClient,
@@ -15,7 +16,6 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
-    protocol::call::CallClient,
     traffic::TrafficCounter,
 };
 

@@ -6,8 +6,7 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
-    net::gateway::Caller,
-    protocol::upload_query::UploadQuery,
+    net::{gateway::Caller, upload_query::UploadQuery},
     wire::{Code, FeatureLevel, Problem},
 };
 

@@ -6,7 +6,8 @@
 
 use bytes::{Bytes, BytesMut};
 use dulse_shared::{
-    net::body_budget::BodyBudget, protocol::body_custody::BodyCustody, wire::Problem,
+    net::{body_budget::BodyBudget, body_custody::BodyCustody},
+    wire::Problem,
 };
 use tokio::sync::Semaphore;
 

@@ -8,7 +8,7 @@
 use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
-use dulse_shared::{memory::Pool, protocol::body_custody::BodyCustody};
+use dulse_shared::{memory::Pool, net::body_custody::BodyCustody};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

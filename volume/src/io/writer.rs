@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use dulse_shared::{
     id::{Cookie, NeedleKey, Ts},
-    protocol::needle_restore::RestoreMode,
-    wire::Condition,
+    wire::{Condition, needle_restore::RestoreMode},
 };
 use futures_util::future::OptionFuture;
 use tokio_util::sync::CancellationToken;

@@ -7,10 +7,9 @@ use dulse_shared::{
     clock::Clock,
     id::VolumeId,
     net::{metrics::Metrics, tasks::Tasks},
-    protocol::verification::Verification,
     wire::{
         Epoch, JobKind, JobPhase, JobProgress, ScrubReport, StartVacuum, VacuumReport, VolumeJob,
-        VolumeScrub, VolumeVacuum,
+        VolumeScrub, VolumeVacuum, verification::Verification,
     },
 };
 use tokio::task::spawn_blocking;

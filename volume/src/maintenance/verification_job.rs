@@ -4,8 +4,7 @@ use std::{num::NonZeroU64, sync::Arc};
 
 use dulse_shared::{
     id::VolumeId,
-    protocol::verification::Verification,
-    wire::{Epoch, JobKind},
+    wire::{Epoch, JobKind, verification::Verification},
 };
 
 use super::{

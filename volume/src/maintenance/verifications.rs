@@ -1,4 +1,4 @@
-//! The [verifications](dulse_shared::protocol::verification) that the leader has ordered on one disk: which
+//! The [verifications](dulse_shared::wire::verification) that the leader has ordered on one disk: which
 //! scrub is next, when repairs are tried again, and what heartbeats report. Pure.
 //!
 //! Only a scrub that began after the order counts. Its result lasts while the order does, so a new
@@ -10,11 +10,11 @@ use dulse_shared::{
     backoff::doubled,
     clock::BootTime,
     id::VolumeId,
-    protocol::{
+    wire::{
+        Epoch,
         pending_copies::STALL_LIMIT,
         verification::{Verification, VerificationProgress},
     },
-    wire::Epoch,
 };
 
 /// The pause before a failed scrub or repair is tried again. It doubles up to [`MAX_PAUSE`], because

@@ -6,8 +6,7 @@
 
 use dulse_shared::{
     id::LogIndex,
-    protocol::marks::Position,
-    wire::{Epoch, Incarnation, LogTip},
+    wire::{Epoch, Incarnation, LogTip, marks::Position},
 };
 use serde::{Deserialize, Serialize};
 

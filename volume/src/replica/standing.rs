@@ -5,7 +5,7 @@
 //! that was rolled back breaks that, so a replica that lacks the mark is *stale*, and takes part
 //! only as the target of a repair.
 
-use dulse_shared::{id::LogIndex, protocol::marks::VolumeMark};
+use dulse_shared::{id::LogIndex, wire::marks::VolumeMark};
 use serde::{Deserialize, Serialize};
 
 use super::history::LogExtent;

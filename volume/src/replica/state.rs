@@ -2,8 +2,10 @@
 
 use dulse_shared::{
     id::{LogIndex, ServerId},
-    protocol::marks::{Position, VolumeMark},
-    wire::{Epoch, LogReport, Member, VolumeConfig, VolumeState},
+    wire::{
+        Epoch, LogReport, Member, VolumeConfig, VolumeState,
+        marks::{Position, VolumeMark},
+    },
 };
 
 use super::{
@@ -637,7 +639,7 @@ mod tests {
 
         let open = config(3, &[2]);
         let position = source.log().position_at(LogIndex(1));
-        let mark = dulse_shared::protocol::marks::Mark { position, reset: Epoch(0) };
+        let mark = dulse_shared::wire::marks::Mark { position, reset: Epoch(0) };
         target.learn_mark(VolumeMark { volume: open.id, epoch: open.epoch, mark });
         step(&mut target, Event::Configured(Box::new(open)));
         assert!(source.is_prefix_of(target.log()));

@@ -10,7 +10,7 @@ use axum::{
     extract::{Query, State},
 };
 use dulse_shared::{
-    protocol::json_request::JsonRequest,
+    net::json_request::JsonRequest,
     wire::{Code, Problem, mirror::TailRequest},
 };
 

@@ -5,12 +5,11 @@ use std::{io, time::Duration};
 use axum::{Json, extract::State};
 use dulse_shared::{
     id::VolumeId,
-    protocol::{
-        heartbeat::Orders,
-        json_request::JsonRequest,
+    net::{heartbeat::Orders, json_request::JsonRequest},
+    wire::{
+        Code, Problem, VolumeScrub,
         replicas::{ChosenReplica, NamedReplica, SurplusReplica},
     },
-    wire::{Code, Problem, VolumeScrub},
 };
 use tokio::time::timeout;
 

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axum::{Json, extract::State};
-use dulse_shared::{id::VolumeId, protocol::json_request::JsonRequest, wire::Condition};
+use dulse_shared::{id::VolumeId, net::json_request::JsonRequest, wire::Condition};
 use futures_util::future::join_all;
 
 use super::send::Replicator;

@@ -11,11 +11,12 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
     net::peer::PeerClient,
-    protocol::{
+    wire::{
+        ScrubReport, StartScrub, VolumeScrub,
         awaited_job::{AwaitedJob, JobStatus},
         replicas::SurplusReplica,
+        route,
     },
-    wire::{ScrubReport, StartScrub, VolumeScrub, route},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -19,13 +19,14 @@ use axum::{
     routing::{get, post},
 };
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::{Fid, NeedleKey, ServerId, VolumeId},
-    protocol::{
-        disk_progress::DiskStatus,
-        json_request::JsonRequest,
+    net::json_request::JsonRequest,
+    wire::{
+        Code, CopyNeedles, DescribedNeedles, Discard, Epoch, Problem,
         replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus},
+        route,
     },
-    wire::{Code, CopyNeedles, DescribedNeedles, Discard, Epoch, Problem, route},
 };
 use futures_util::StreamExt;
 use serde::Deserialize;

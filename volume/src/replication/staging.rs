@@ -16,11 +16,11 @@ use axum::{
 use dulse_shared::{
     id::{ClusterId, VolumeId},
     net::peer::PeerError,
-    protocol::{
+    wire::{
+        Code, Epoch, LogReport, Problem, VolumeConfig,
         replicas::ReplicaStatus,
         staging::{StagingOrder, StagingProgress},
     },
-    wire::{Code, Epoch, LogReport, Problem, VolumeConfig},
 };
 use serde::Deserialize;
 use tokio::time::sleep;

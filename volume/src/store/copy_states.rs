@@ -4,7 +4,9 @@
 use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 use dulse_shared::{
-    clock::BootTime, id::VolumeId, protocol::pending_copies::CopyState, wire::bounded_sentence,
+    clock::BootTime,
+    id::VolumeId,
+    wire::{bounded_sentence, pending_copies::CopyState},
 };
 use parking_lot::Mutex;
 

@@ -5,10 +5,10 @@ use std::{io, sync::Arc};
 
 use dulse_shared::{
     id::VolumeId,
-    protocol::replicas::{
-        ChosenReplica, Differences, NamedReplica, SetAsideReplica, SurplusReplica,
+    wire::{
+        Epoch, VolumeScrub,
+        replicas::{ChosenReplica, Differences, NamedReplica, SetAsideReplica, SurplusReplica},
     },
-    wire::{Epoch, VolumeScrub},
 };
 
 use super::Store;

@@ -11,7 +11,7 @@ use std::sync::{
 };
 
 use dulse_shared::{
-    protocol::access::Protections,
+    net::access::Protections,
     wire::{FeatureLevel, Timeline},
 };
 use parking_lot::Mutex;

@@ -9,8 +9,10 @@ use std::{
 
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
-    protocol::{marks::VolumeMark, replicas::ReplicaStatus},
-    wire::{Condition, CopyReport, Epoch, LogReport, Neighbour, VolumeConfig, VolumeState},
+    wire::{
+        Condition, CopyReport, Epoch, LogReport, Neighbour, VolumeConfig, VolumeState,
+        marks::VolumeMark, replicas::ReplicaStatus,
+    },
 };
 use parking_lot::Mutex;
 

@@ -15,8 +15,10 @@ use std::{
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ClusterId, VolumeId},
-    protocol::staging::{ORDER_LIFETIME, StagingProgress},
-    wire::VolumeConfig,
+    wire::{
+        VolumeConfig,
+        staging::{ORDER_LIFETIME, StagingProgress},
+    },
 };
 use parking_lot::Mutex;
 

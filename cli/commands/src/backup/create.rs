@@ -17,9 +17,8 @@ use dulse_shared::{
     clock::Clock,
     eprintln,
     process::{Exit, failed, restrict_file_permissions},
-    protocol::status::DestinationKind,
     terminal::escaped,
-    wire::mirror::MirrorReport,
+    wire::{mirror::MirrorReport, status::DestinationKind},
 };
 
 use super::{destination, reporter::Reporter, run_record::StatusRecord};

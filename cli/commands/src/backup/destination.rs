@@ -8,7 +8,7 @@ use std::{
 };
 
 use dulse_cli_roles::roles::{check_backup_disk, record_backup_disk};
-use dulse_shared::{eprintln, platform, process::Exit, protocol::status::FileSystem};
+use dulse_shared::{eprintln, platform, process::Exit, wire::status::FileSystem};
 
 /// Refuses a backup directory that looks like a URL or a remote path. The error does not quote it,
 /// because it may contain a password and the status is public.

@@ -24,10 +24,12 @@ use dulse_shared::{
     plural::counted,
     println,
     process::{Exit, failed, restrict_file_permissions},
-    protocol::status::DestinationKind,
     size::ByteSize,
     terminal::escaped,
-    wire::mirror::{MirrorEvent, MirrorReport},
+    wire::{
+        mirror::{MirrorEvent, MirrorReport},
+        status::DestinationKind,
+    },
 };
 use tokio::time::sleep;
 

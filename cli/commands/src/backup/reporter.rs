@@ -10,13 +10,11 @@ use dulse_client::Client;
 use dulse_shared::{
     eprintln,
     process::{Exit, failed},
-    protocol::status::{
-        BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem,
-    },
     size::ByteSize,
     wire::{
         mirror::{MirrorEvent, MirrorReport},
         route,
+        status::{BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem},
     },
 };
 

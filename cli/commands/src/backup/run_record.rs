@@ -13,7 +13,7 @@ use std::{
 use dulse_cli_roles::roles::backup_record_path;
 use dulse_shared::{
     disk::{create_dir, parent, replace_file},
-    protocol::status::DestinationKind,
+    wire::status::DestinationKind,
 };
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,10 @@ use dulse_client::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_shared::{eprintln, protocol::status::HealthState, wire::FindingCode};
+use dulse_shared::{
+    eprintln,
+    wire::{FindingCode, status::HealthState},
+};
 use tokio::time::Instant;
 
 use super::Outcome;

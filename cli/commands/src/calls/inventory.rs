@@ -2,8 +2,8 @@
 
 use dulse_client::admin::inventory::Inventory;
 use dulse_shared::{
-    protocol::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage},
     size::ByteSize,
+    wire::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage},
 };
 
 use super::{table::add_table, utc::to_minute};

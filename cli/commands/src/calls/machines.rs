@@ -8,12 +8,12 @@ use dulse_client::admin::cluster_health::{HealthReport, HealthyServer};
 use dulse_shared::{
     net::public_url::host_of,
     plural::counted,
-    protocol::{
+    size::ByteSize,
+    wire::{
+        DirReport,
         inventory::ServerUsage,
         server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK, ServerState},
     },
-    size::ByteSize,
-    wire::DirReport,
 };
 
 use super::{masters::role_words, server_rows::shown_server_row, table::add_sparse_table};

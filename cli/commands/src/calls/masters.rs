@@ -2,10 +2,9 @@
 
 use dulse_client::{admin::cluster_health, error::ClientError, files::client::Client};
 use dulse_shared::{
+    duration::in_words,
     eprintln,
-    net::pages::in_words,
-    protocol::status::is_silent,
-    wire::{ChangeMasters, MasterReport, MasterRole},
+    wire::{ChangeMasters, MasterReport, MasterRole, status::is_silent},
 };
 
 use super::{Outcome, say, table::add_table};

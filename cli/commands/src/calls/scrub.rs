@@ -8,10 +8,9 @@ use dulse_client::{
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    protocol::corruption::fid_without_cookie,
     size::ByteSize,
     terminal::escaped,
-    wire::{ScrubFinding, VolumeScrub},
+    wire::{ScrubFinding, VolumeScrub, corruption::fid_without_cookie},
 };
 
 use super::{Outcome, work::report};

@@ -1,7 +1,7 @@
 //! A volume server as a row of a table.
 
 use dulse_client::admin::cluster_health::{HealthReport, HealthyServer};
-use dulse_shared::{plural::counted, protocol::server_state::ServerState};
+use dulse_shared::{plural::counted, wire::server_state::ServerState};
 
 pub(crate) fn server_row(server: &HealthyServer) -> [String; 5] {
     let mut state = server.state.clone();

@@ -7,13 +7,13 @@ use dulse_client::{
 };
 use dulse_shared::{
     plural::counted,
-    protocol::{
+    size::ByteSize,
+    terminal::escaped,
+    wire::{
+        FindingCode, S3Status,
         pending_copies::PendingCopies,
         status::{DestinationKind, DestinationStatus, FindingSummary, HealthState, Safety},
     },
-    size::ByteSize,
-    terminal::escaped,
-    wire::{FindingCode, S3Status},
 };
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use dulse_client::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_shared::{eprintln, protocol::status::HealthState};
+use dulse_shared::{eprintln, wire::status::HealthState};
 
 use super::{Outcome, say, status::by_message};
 

@@ -7,10 +7,9 @@ use dulse_shared::{
     eprintln,
     id::VolumeId,
     plural::counted,
-    protocol::undelete::DiskSpace,
     size::ByteSize,
     terminal::escaped,
-    wire::{VacuumOutcome, VolumeVacuum},
+    wire::{VacuumOutcome, VolumeVacuum, undelete::DiskSpace},
 };
 use futures_util::future::join_all;
 

@@ -16,8 +16,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
     process::{Exit, one_line},
-    protocol::status::GATEWAY_MASTER_SILENCE_MS,
-    wire::{Code, Problem},
+    wire::{Code, Problem, status::GATEWAY_MASTER_SILENCE_MS},
 };
 use futures_util::future::BoxFuture;
 use http::Request;

@@ -15,8 +15,8 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     clock::BootTime,
+    disk::progress::DiskStatus,
     id::{Cookie, Fid, NeedleKey, ServerId, VolumeId},
-    protocol::disk_progress::DiskStatus,
     wire::{Code, Problem},
 };
 use rand::RngExt;

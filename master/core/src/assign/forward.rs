@@ -7,8 +7,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 use bytes::Bytes;
 use dulse_shared::{
     id::VolumeId,
-    net::{address::ServerAddress, peer::PeerClient},
-    protocol::call::CallClient,
+    net::{address::ServerAddress, call::CallClient, peer::PeerClient},
     wire::{Code, Problem},
 };
 use serde::{Deserialize, Serialize};

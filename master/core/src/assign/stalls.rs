@@ -6,8 +6,8 @@
 use std::collections::HashSet;
 
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::VolumeId,
-    protocol::disk_progress::DiskStatus,
     wire::{Member, VolumeState},
 };
 

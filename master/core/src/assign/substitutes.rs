@@ -72,8 +72,7 @@ mod tests {
     use dulse_master_raft::cluster_state::{Command, Move};
     use dulse_shared::{
         clock::Clock,
-        net::{peer::PeerClient, tasks::Tasks},
-        protocol::heartbeat::ServerFacts,
+        net::{heartbeat::ServerFacts, peer::PeerClient, tasks::Tasks},
         wire::{Heartbeat, Incarnation},
     };
 

@@ -12,8 +12,8 @@ use std::{
 use axum::{body::Bytes, extract::Request, response::Response};
 use dulse_catalog::protocol::MAX_REQUEST_BYTES;
 use dulse_shared::{
-    net::tasks::Tasks,
-    protocol::{call::serve_calls, dedicated_runtime::DedicatedRuntime},
+    net::{call::serve_calls, tasks::Tasks},
+    runtime::dedicated::DedicatedRuntime,
     wire::Problem,
 };
 use futures_util::future::BoxFuture;

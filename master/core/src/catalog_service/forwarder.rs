@@ -7,8 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_catalog::protocol::{self, COMMIT, MAX_REQUEST_BYTES, ROWS, SCAN, unknown_outcome};
 use dulse_shared::{
-    net::{address::ServerAddress, peer::PeerClient},
-    protocol::call::{CallClient, decode, encode},
+    net::{
+        address::ServerAddress,
+        call::{CallClient, decode, encode},
+        peer::PeerClient,
+    },
     wire::{Code, Commit, Page, Problem, Row, Scan},
 };
 use serde::{Serialize, de::DeserializeOwned};

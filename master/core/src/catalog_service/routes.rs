@@ -13,9 +13,9 @@ use dulse_catalog::protocol::{
 };
 use dulse_shared::{
     id::ClusterId,
-    net::feature_level::caller_level,
-    protocol::{
+    net::{
         call::{decode, encode},
+        feature_level::caller_level,
         json_request::JsonRequest,
     },
     wire::{Commit, FeatureLevel, Page, Problem, Row, Scan},

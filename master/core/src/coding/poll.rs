@@ -8,8 +8,10 @@ use std::{
 use dulse_shared::{
     id::{ClusterId, ServerId},
     net::peer::PeerClient,
-    protocol::coding_poll::{PollQuery, digest},
-    wire::{CodingPoll, CodingReport, Incarnation, Neighbour},
+    wire::{
+        CodingPoll, CodingReport, Incarnation, Neighbour,
+        coding_poll::{PollQuery, digest},
+    },
 };
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;

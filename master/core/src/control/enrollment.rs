@@ -10,7 +10,7 @@ use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
-    protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts},
+    net::heartbeat::{HeartbeatError, Refusal, ServerFacts},
     wire::{Code, Heartbeat, Problem, RunToken},
 };
 

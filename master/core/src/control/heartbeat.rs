@@ -15,7 +15,7 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
-    protocol::heartbeat::{HeartbeatError, HeartbeatResponse, Orders, Refusal, ServerFacts},
+    net::heartbeat::{HeartbeatError, HeartbeatResponse, Orders, Refusal, ServerFacts},
     wire::{
         Code, Condition, FeatureLevel, Heartbeat, HeartbeatAnswer, Member, Problem, RefusedVolume,
         VolumeConfig, VolumeReport,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_master_raft::{cluster_state::marks::MarkChange, raft::ProposeError};
-use dulse_shared::{net::tasks::Tasks, protocol::marks::CommitReport};
+use dulse_shared::{net::tasks::Tasks, wire::marks::CommitReport};
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;

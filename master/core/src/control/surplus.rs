@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    protocol::{
+    wire::{
+        Epoch, ForeignVolume, VolumeReport, VolumeState,
         replicas::SurplusReplica,
         verification::{VerificationOrders, VerificationProgress},
     },
-    wire::{Epoch, ForeignVolume, VolumeReport, VolumeState},
 };
 
 use crate::{
@@ -138,8 +138,8 @@ mod tests {
     use dulse_master_raft::cluster_state::Command;
     use dulse_shared::{
         clock::Clock,
-        protocol::{heartbeat::ServerFacts, verification::Verification},
-        wire::Incarnation,
+        net::heartbeat::ServerFacts,
+        wire::{Incarnation, verification::Verification},
     };
     use futures_util::FutureExt;
 

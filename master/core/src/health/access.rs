@@ -6,11 +6,11 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use dulse_master_raft::finding::Finding;
 use dulse_shared::{
     net::{
+        access::AccessReport,
         refusals::RefusalCount,
         trust::{Cause, TrustedClients, UntrustedClient},
     },
     plural::{counted, listed},
-    protocol::access::AccessReport,
     wire::FindingCode,
 };
 

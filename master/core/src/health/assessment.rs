@@ -8,8 +8,10 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::VolumeId,
-    protocol::{pending_copies::PendingCopies, status::DestinationStatus},
-    wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status, VolumeConfig},
+    wire::{
+        CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status, VolumeConfig,
+        pending_copies::PendingCopies, status::DestinationStatus,
+    },
 };
 use serde::{Deserialize, Serialize};
 

@@ -4,9 +4,11 @@
 
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
 use dulse_shared::{
-    net::pages::in_words,
-    protocol::status::{BackupReport, DestinationKind},
-    wire::{Code, Commit, FindingCode, Problem, bounded_sentence},
+    duration::in_words,
+    wire::{
+        Code, Commit, FindingCode, Problem, bounded_sentence,
+        status::{BackupReport, DestinationKind},
+    },
 };
 use serde::{Deserialize, Serialize};
 

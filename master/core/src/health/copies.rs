@@ -10,10 +10,12 @@ use dulse_master_raft::{
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    protocol::replicas::{Differences, SetAsideReplica},
     shell::ShellCommand,
     terminal::prose,
-    wire::{CodingStatus, FindingCode, MasterReport, ShardState, bounded_sentence},
+    wire::{
+        CodingStatus, FindingCode, MasterReport, ShardState, bounded_sentence,
+        replicas::{Differences, SetAsideReplica},
+    },
 };
 
 use crate::{

@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 
 use dulse_master_raft::finding::{Finding, Verdict};
 use dulse_shared::{
-    id::Collection,
-    id::{ServerId, VolumeId},
-    protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause},
+    disk::progress::SLOW_SYNC,
+    id::{Collection, ServerId, VolumeId},
     shell::ShellCommand,
     terminal::prose,
-    wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
+    wire::{
+        Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence,
+        replicas::UnservedCause,
+    },
 };
 
 use crate::topology::{

@@ -2,7 +2,7 @@
 //!
 //! Paths and host names differ between containers. A kernel's boot id and its device numbers do not.
 
-use dulse_shared::protocol::status::{FileSystem, SharedFileSystem};
+use dulse_shared::wire::status::{FileSystem, SharedFileSystem};
 
 use crate::{cluster::Cluster, topology::Topology};
 

@@ -1,10 +1,7 @@
 //! Findings about the masters that run, and how many more of them can fail.
 
 use dulse_master_raft::finding::{Finding, Verdict};
-use dulse_shared::{
-    protocol::status::is_silent,
-    wire::{FindingCode, MasterReport, MasterRole},
-};
+use dulse_shared::wire::{FindingCode, MasterReport, MasterRole, status::is_silent};
 
 use super::{Report, role::AssessorRole};
 

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
 use dulse_shared::{
-    protocol::status::{DestinationKind, DestinationReport, DestinationStatus},
     shell::ShellCommand,
     terminal::prose,
     wire::{
         Code, Commit, FindingCode, Problem, bounded_sentence,
         mirror::{MirrorEvent, MirrorReport, MirrorStatus},
+        status::{DestinationKind, DestinationReport, DestinationStatus},
     },
 };
 use serde::{Deserialize, Serialize};

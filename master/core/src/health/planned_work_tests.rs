@@ -7,8 +7,11 @@ use dulse_master_raft::{
     finding::Verdict,
 };
 use dulse_shared::{
-    protocol::{heartbeat::DiskState, status::HealthState},
-    wire::{Condition, DirReport, Heartbeat, Incarnation, Member, UnservedVolume, VolumeReport},
+    net::heartbeat::DiskState,
+    wire::{
+        Condition, DirReport, Heartbeat, Incarnation, Member, UnservedVolume, VolumeReport,
+        status::HealthState,
+    },
 };
 
 use super::{

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 
 use dulse_shared::{
-    net::pages::in_words,
+    duration::in_words,
     plural::listed,
-    protocol::inventory::{Process, ProcessInfo},
-    wire::FindingCode,
+    wire::{
+        FindingCode,
+        inventory::{Process, ProcessInfo},
+    },
 };
 
 use super::Report;

@@ -8,11 +8,11 @@ use dulse_master_raft::{
     finding::Finding,
 };
 use dulse_shared::{
-    protocol::{
-        heartbeat::DiskState,
+    net::heartbeat::DiskState,
+    wire::{
+        DirReport, DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport,
         pending_copies::{CopyState, PendingCopies},
     },
-    wire::{DirReport, DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
 };
 
 use super::tests::{assessed, cluster_on};

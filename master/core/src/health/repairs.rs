@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
+    duration::in_words,
     id::{ServerId, VolumeId},
-    net::pages::in_words,
-    protocol::pending_copies::CopyFigures,
     shell::ShellCommand,
-    wire::{DiskType, FindingCode, VolumeConfig, VolumeState},
+    wire::{DiskType, FindingCode, VolumeConfig, VolumeState, pending_copies::CopyFigures},
 };
 
 use crate::{

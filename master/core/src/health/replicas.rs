@@ -9,10 +9,12 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::VolumeId,
-    protocol::replicas::{HAS_GAP, UnservedCause},
     shell::ShellCommand,
     terminal::prose,
-    wire::{FindingCode, VolumeConfig},
+    wire::{
+        FindingCode, VolumeConfig,
+        replicas::{HAS_GAP, UnservedCause},
+    },
 };
 
 use super::{

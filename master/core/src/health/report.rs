@@ -1,9 +1,8 @@
 //! The findings of an assessment, and the verdict that follows from them.
 
 use dulse_master_raft::finding::{Finding, Verdict};
-use dulse_shared::{
-    protocol::{pending_copies::PendingCopies, status::HealthState},
-    wire::{Condition, FindingCode},
+use dulse_shared::wire::{
+    Condition, FindingCode, pending_copies::PendingCopies, status::HealthState,
 };
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use dulse_catalog::placement::{
 };
 use dulse_master_raft::finding::Finding;
 use dulse_shared::{
-    net::pages::in_words,
+    duration::in_words,
     plural::listed,
     wire::{FindingCode, S3Status, bounded_sentence},
 };

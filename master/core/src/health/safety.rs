@@ -6,10 +6,12 @@
 
 use dulse_master_raft::finding::Verdict;
 use dulse_shared::{
-    net::pages::in_words,
+    duration::in_words,
     plural::counted,
-    protocol::status::{AttentionLevel, DestinationStatus, HealthState, Safety, StatusLine},
-    wire::{FindingCode, MasterRole},
+    wire::{
+        FindingCode, MasterRole,
+        status::{AttentionLevel, DestinationStatus, HealthState, Safety, StatusLine},
+    },
 };
 
 use super::{
@@ -251,7 +253,7 @@ fn protecting_backup(last: LastBackup) -> StatusLine {
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::{protocol::status::DestinationKind, wire::mirror::MirrorStatus};
+    use dulse_shared::wire::{mirror::MirrorStatus, status::DestinationKind};
 
     use super::*;
 

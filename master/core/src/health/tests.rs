@@ -12,7 +12,7 @@ use dulse_master_raft::{
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
-    protocol::heartbeat::ServerFacts,
+    net::heartbeat::ServerFacts,
     wire::{
         Condition, DirReport, Epoch, GatewayReport, Heartbeat, Incarnation, Member, VolumeReport,
     },

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    protocol::verification::VerificationProgress,
-    wire::{FindingCode, VolumeConfig},
+    wire::{FindingCode, VolumeConfig, verification::VerificationProgress},
 };
 
 use super::Report;

@@ -1,10 +1,7 @@
 //! The findings about volumes that are verified before a former replica is given up.
 
 use dulse_master_raft::finding::{Finding, Verdict, named};
-use dulse_shared::{
-    protocol::verification::VerificationProgress,
-    wire::{FindingCode, VolumeConfig},
-};
+use dulse_shared::wire::{FindingCode, VolumeConfig, verification::VerificationProgress};
 
 use super::Report;
 use crate::{

@@ -11,9 +11,11 @@ use std::{
 use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    protocol::pending_copies::CopyFigures,
     shell::ShellCommand,
-    wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
+    wire::{
+        CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState,
+        pending_copies::CopyFigures,
+    },
 };
 
 use super::{

@@ -8,12 +8,12 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::NeedleKey,
-    protocol::{
+    net::heartbeat::ServerFacts,
+    wire::{
+        FindingCode, Heartbeat, VolumeReport,
         corruption::CorruptReplica,
-        heartbeat::ServerFacts,
         verification::{Verification, VerificationProgress},
     },
-    wire::{FindingCode, Heartbeat, VolumeReport},
 };
 
 use super::tests::{assessed, cluster_on};

@@ -16,10 +16,11 @@ use dulse_master_raft::cluster_state::desired::DefaultReplication;
 use dulse_shared::{
     net::{
         address::ServerAddress,
+        call::serve_calls,
         feature_level::caller_level,
         gateway::{gateway_routes, trusted_routes},
+        json_request::JsonRequest,
     },
-    protocol::{call::serve_calls, json_request::JsonRequest},
     wire::{
         Code, FeatureLevel, GatewayOrders, GatewayReport, Masters, Problem, ServerLevels, Watch,
         WatchAnswer, route,
@@ -51,7 +52,7 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
         .route("/cluster/health", get(super::health::cluster_health))
         .route("/{fid}", delete(fid_writes::relay).put(fid_writes::relay));
     let heartbeats = Router::new()
-        .route(dulse_shared::protocol::heartbeat::ROUTE, post(heartbeat))
+        .route(dulse_shared::net::heartbeat::ROUTE, post(heartbeat))
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
         .route(ASSIGN, get(assign_calls))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use dulse_shared::protocol::inventory::{DiskUsage, ServerUsage, Usage};
+use dulse_shared::wire::inventory::{DiskUsage, ServerUsage, Usage};
 use serde::Serialize;
 
 use crate::{

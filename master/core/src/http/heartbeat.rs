@@ -4,11 +4,9 @@ use axum::{Json, extract::State, http::HeaderMap};
 use dulse_shared::{
     net::{
         feature_level::caller_level,
-        public_url::{HOST_PLACEHOLDER, with_host},
-    },
-    protocol::{
         heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
         json_request::JsonRequest,
+        public_url::{HOST_PLACEHOLDER, with_host},
     },
     wire::{Code, FindingCode, Problem},
 };

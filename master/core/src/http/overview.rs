@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use dulse_shared::{
-    net::pages::{Frame, in_words},
-    protocol::status::Space,
-    wire::{FindingCode, S3Totals},
+    duration::in_words,
+    net::pages::Frame,
+    wire::{FindingCode, S3Totals, status::Space},
 };
 
 use super::state::HttpState;

@@ -18,6 +18,7 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
+    disk::progress::DiskProgress,
     id::Fid,
     memory::Pool,
     net::{
@@ -26,8 +27,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
     },
-    protocol::{chunk_mark::UploadId, disk_progress::DiskProgress},
-    wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
+    wire::{Code, Problem, SUBMIT_QUERY, UploadResponse, chunk_mark::UploadId},
 };
 use futures_util::{
     StreamExt,

@@ -13,8 +13,8 @@ use dulse_shared::{
     net::{
         caching::default_to_no_store,
         origin::{refuse_other_pages, refuse_pages},
+        wrong_port::{is_s3_request, refuse_s3},
     },
-    protocol::wrong_port::{is_s3_request, refuse_s3},
     wire::{Code, Problem},
 };
 

@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use dulse_shared::{
-    capacity::default_reserve, platform, protocol::disk_progress::DiskProgress, wire::DirReport,
+    capacity::default_reserve, disk::progress::DiskProgress, platform, wire::DirReport,
 };
 use futures_util::{Stream, stream};
 

@@ -11,13 +11,13 @@ use dulse_shared::{
     id::{NeedleKey, ReplicaPlacement, VolumeId},
     net::{
         admin_key::AdminKey,
+        call::CallClient,
         gateway::{Caller, PLAIN_KEY_BIT, fid_api_closed},
         metrics::Metrics,
         peer::PeerClient,
         tasks::Tasks,
         token::TokenKeys,
     },
-    protocol::call::CallClient,
     wire::{Code, CodingStatus, DiskType, Problem},
 };
 

@@ -7,20 +7,16 @@ use std::collections::BTreeMap;
 use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
 use dulse_shared::{
     clock::Clock,
+    duration::in_words,
     id::{ClusterId, ServerId},
-    net::{
-        pages::in_words,
-        public_url::{direct_address, is_proxy_location},
-    },
-    protocol::{
+    net::public_url::{direct_address, is_proxy_location},
+    wire::{
+        CodingStatus, DirReport, EventTargetStatus, FeatureLevel, MasterReport, S3Status,
+        VolumeReport,
         inventory::Process,
         pending_copies::PendingCopies,
         server_state::ServerState,
         status::{DestinationStatus, Safety, Space},
-    },
-    wire::{
-        CodingStatus, DirReport, EventTargetStatus, FeatureLevel, MasterReport, S3Status,
-        VolumeReport,
     },
 };
 use serde::Serialize;

@@ -11,8 +11,8 @@ use std::{
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     capacity::Work,
+    disk::progress::DiskStatus,
     id::{ReplicaPlacement, ServerId, VolumeId},
-    protocol::disk_progress::DiskStatus,
     wire::{DirReport, DiskType, FindingCode, Incarnation},
 };
 

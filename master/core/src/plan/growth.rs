@@ -8,8 +8,8 @@
 
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::{Collection, ReplicaPlacement, VolumeId},
-    protocol::disk_progress::DiskStatus,
     wire::DiskType,
 };
 

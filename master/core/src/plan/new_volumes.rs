@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::Ttl,
-    protocol::disk_progress::DiskStatus,
     wire::{Code, Member, Problem},
 };
 use rand::Rng;

@@ -7,8 +7,10 @@
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     plural::listed,
-    protocol::corruption::{CorruptReplica, fid_without_cookie},
-    wire::VolumeConfig,
+    wire::{
+        VolumeConfig,
+        corruption::{CorruptReplica, fid_without_cookie},
+    },
 };
 
 use super::{Topology, VolumeServer};

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
     id::VolumeId,
-    protocol::{access::AccessReport, pending_copies::CopyState, verification::Verification},
+    net::access::AccessReport,
+    wire::{pending_copies::CopyState, verification::Verification},
 };
 
 /// Facts about a volume server for the status.

@@ -4,9 +4,8 @@
 use dulse_shared::{
     id::ServerId,
     plural::listed,
-    protocol::pending_copies::STALL_LIMIT,
     terminal::prose,
-    wire::{FindingCode, VolumeConfig, bounded_sentence},
+    wire::{FindingCode, VolumeConfig, bounded_sentence, pending_copies::STALL_LIMIT},
 };
 
 use super::{Topology, VolumeServer};

@@ -11,8 +11,10 @@ use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    protocol::replicas::{HAS_GAP, ReplicaContents, SetAsideReplica},
-    wire::{Condition, Epoch, ForeignVolume, VolumeConfig, VolumeState},
+    wire::{
+        Condition, Epoch, ForeignVolume, VolumeConfig, VolumeState,
+        replicas::{HAS_GAP, ReplicaContents, SetAsideReplica},
+    },
 };
 
 use super::{

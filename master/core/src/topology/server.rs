@@ -16,18 +16,16 @@ use dulse_shared::{
     id::{ServerId, VolumeId},
     net::{
         address::ServerAddress,
-        public_url::{HOST_PLACEHOLDER, host_of},
-    },
-    protocol::{
-        corruption::CorruptReplica,
         heartbeat::DiskState,
-        replicas::SetAsideReplica,
-        server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
+        public_url::{HOST_PLACEHOLDER, host_of},
     },
     traffic::Traffic,
     wire::{
         Condition, DirReport, DiskType, Epoch, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
         Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning, bounded_sentence,
+        corruption::CorruptReplica,
+        replicas::SetAsideReplica,
+        server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
     },
 };
 

@@ -15,11 +15,11 @@ use dulse_master_raft::cluster_state::{ClusterState, roster::Roster};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
-    protocol::{
-        heartbeat::{DiskState, ServerFacts},
+    net::heartbeat::{DiskState, ServerFacts},
+    wire::{
+        DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport,
         verification::VerificationProgress,
     },
-    wire::{DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
 };
 
 use super::{

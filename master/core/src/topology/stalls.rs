@@ -6,8 +6,9 @@
 //! working.
 
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::VolumeId,
-    protocol::{disk_progress::DiskStatus, heartbeat::DiskState},
+    net::heartbeat::DiskState,
     wire::{Condition, DiskType, VolumeConfig},
 };
 

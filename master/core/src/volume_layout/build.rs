@@ -8,8 +8,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
+    disk::progress::DiskStatus,
     id::{Collection, ReplicaPlacement, ServerId, Ttl},
-    protocol::disk_progress::DiskStatus,
     wire::{Condition, DiskType, VolumeConfig, VolumeReport, VolumeState},
 };
 

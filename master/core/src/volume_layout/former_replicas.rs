@@ -11,8 +11,10 @@ use std::collections::BTreeMap;
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::{NeedleKey, ServerId, VolumeId},
-    protocol::verification::VerificationProgress::{self, Corrupt, Intact, Running, Stalled},
-    wire::{Condition, VolumeConfig, VolumeReport, VolumeState},
+    wire::{
+        Condition, VolumeConfig, VolumeReport, VolumeState,
+        verification::VerificationProgress::{self, Corrupt, Intact, Running, Stalled},
+    },
 };
 
 use crate::{

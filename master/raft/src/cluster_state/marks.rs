@@ -9,8 +9,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use dulse_shared::{
     id::VolumeId,
-    protocol::marks::{CommitReport, Mark, Position, VolumeMark},
-    wire::{Coding, Epoch, Member, VolumeConfig},
+    wire::{
+        Coding, Epoch, Member, VolumeConfig,
+        marks::{CommitReport, Mark, Position, VolumeMark},
+    },
 };
 use serde::{Deserialize, Serialize};
 

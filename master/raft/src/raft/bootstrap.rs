@@ -13,7 +13,7 @@ use std::{
 
 use dulse_shared::{
     disk::DiskFailure, id::ClusterId, net::address::ServerAddress,
-    protocol::dedicated_runtime::DedicatedRuntime,
+    runtime::dedicated::DedicatedRuntime,
 };
 use openraft::{Config, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;

@@ -18,8 +18,7 @@ use dulse_shared::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
     },
-    protocol::pending_copies::stall_limit,
-    wire::{FindingCode, bounded_sentence},
+    wire::{FindingCode, bounded_sentence, pending_copies::stall_limit},
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};

@@ -10,9 +10,9 @@ use std::{
 use axum::Router;
 use dulse_shared::{
     clock::Clock,
-    disk::parent,
+    disk::{parent, progress::DiskProgress},
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
-    protocol::{dedicated_runtime::DedicatedRuntime, disk_progress::DiskProgress},
+    runtime::dedicated::DedicatedRuntime,
     wire::{MasterReport, MasterRole},
 };
 use openraft::{LinearizerOption, async_runtime::watch::WatchReceiver};

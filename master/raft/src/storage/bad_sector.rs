@@ -6,10 +6,7 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt, path::Path, thread, time::Duration};
 
-use dulse_shared::{
-    disk::{DiskFailure, parent},
-    protocol::disk_probe::DiskProbe,
-};
+use dulse_shared::disk::{DiskFailure, parent, probe::DiskProbe};
 
 /// The time between the two reads of a sector, in which a link that was reset comes back.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);

@@ -19,12 +19,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::{
-    disk::DiskFailure,
-    protocol::{
-        disk_probe::{DiskProbe, blames_disk},
-        disk_progress::DiskProgress,
-    },
+use dulse_shared::disk::{
+    DiskFailure,
+    probe::{DiskProbe, blames_disk},
+    progress::DiskProgress,
 };
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, fmt};
 
 use dulse_shared::{
+    duration::in_words,
     id::{Fid, ServerId, VolumeId},
-    net::pages::in_words,
     wire::{CopiesChanged, ErasureCode},
 };
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,8 @@ use dulse_master_core::{
     topology::addresses::find_servers,
 };
 use dulse_shared::{
-    net::{pages::in_words, peer::PeerClient},
+    duration::in_words,
+    net::peer::PeerClient,
     wire::{Code, Problem, StartScrub, StartVacuum, VolumeScrub, VolumeVacuum},
 };
 

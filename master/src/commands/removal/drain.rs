@@ -28,8 +28,7 @@ use dulse_shared::{
     id::ServerId,
     net::peer::PeerClient,
     plural::counted,
-    protocol::verification::VerificationProgress,
-    wire::{Code, CopiesChanged, Problem, VolumeConfig},
+    wire::{Code, CopiesChanged, Problem, VolumeConfig, verification::VerificationProgress},
 };
 
 use super::{
@@ -399,8 +398,8 @@ mod tests {
     use dulse_shared::{
         clock::BootTime,
         id::NeedleKey,
-        protocol::{corruption::CorruptReplica, heartbeat::ServerFacts},
-        wire::{Incarnation, VolumeReport},
+        net::heartbeat::ServerFacts,
+        wire::{Incarnation, VolumeReport, corruption::CorruptReplica},
     };
 
     use super::*;

@@ -7,8 +7,10 @@ use dulse_master_raft::finding::named;
 use dulse_shared::{
     id::ServerId,
     net::peer::PeerClient,
-    protocol::undelete::{CopySavedFiles, SavedFilesCopied},
-    wire::VolumeConfig,
+    wire::{
+        VolumeConfig,
+        undelete::{CopySavedFiles, SavedFilesCopied},
+    },
 };
 use futures_util::future::join_all;
 

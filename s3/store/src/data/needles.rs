@@ -5,7 +5,7 @@ use std::{ops::Range, time::Duration};
 use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
-use dulse_shared::{id::Fid, protocol::body_custody::BodyCustody, wire::ChunkList};
+use dulse_shared::{id::Fid, net::body_custody::BodyCustody, wire::ChunkList};
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 

@@ -18,7 +18,7 @@ use std::{
 
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
-use dulse_shared::{memory::Pool, protocol::body_custody::BodyCustody};
+use dulse_shared::{memory::Pool, net::body_custody::BodyCustody};
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

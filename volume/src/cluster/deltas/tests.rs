@@ -17,10 +17,10 @@ use dulse_shared::{
     clock::Clock,
     id::{ClusterId, Collection, Cookie, LogIndex, NeedleKey, ReplicaPlacement, Ttl, VolumeId},
     net::metrics::Metrics,
-    protocol::marks::{Mark, Position, VolumeMark},
     wire::{
         Condition, DiskType, Epoch, Incarnation, LogTip, Member, VolumeConfig, VolumeReport,
         VolumeState,
+        marks::{Mark, Position, VolumeMark},
     },
 };
 

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use dulse_shared::{
     clock::Clock,
     id::Ts,
-    protocol::undelete::Period,
-    wire::{CodingStage, FeatureLevel},
+    wire::{CodingStage, FeatureLevel, undelete::Period},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::runtime::Runtime;

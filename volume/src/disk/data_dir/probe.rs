@@ -8,7 +8,7 @@ use std::{
 
 use dulse_shared::{
     clock::Clock,
-    protocol::disk_probe::{DiskProbe, TestFile},
+    disk::probe::{DiskProbe, TestFile},
 };
 use tokio::time::sleep;
 

@@ -1,11 +1,11 @@
-//! A directory's view of the [progress](dulse_shared::protocol::disk_progress) of its disk.
+//! A directory's view of the [progress](dulse_shared::disk::progress) of its disk.
 //!
 //! A stall does not fail the directory. It is reported to the masters, which decide whether a
 //! volume continues without that replica.
 
-use dulse_shared::protocol::{
-    disk_progress::{DiskProgress, DiskStatus},
-    heartbeat::DiskState,
+use dulse_shared::{
+    disk::progress::{DiskProgress, DiskStatus},
+    net::heartbeat::DiskState,
 };
 
 use super::DataDir;

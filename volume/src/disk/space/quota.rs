@@ -8,7 +8,9 @@ use std::{
 };
 
 use dulse_shared::{
-    capacity::Work, clock::BootTime, disk::DiskFailure, protocol::disk_progress::DiskProgress,
+    capacity::Work,
+    clock::BootTime,
+    disk::{DiskFailure, progress::DiskProgress},
 };
 use rand::Rng;
 

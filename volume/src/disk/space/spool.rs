@@ -8,9 +8,8 @@ use std::{io, sync::Arc};
 
 use dulse_shared::{
     capacity::Work,
-    disk::DiskFailure,
+    disk::{DiskFailure, progress::DiskProgress},
     net::gateway::SpoolSpace,
-    protocol::disk_progress::DiskProgress,
     wire::{Code, Problem},
 };
 use futures_util::future::BoxFuture;

@@ -17,8 +17,10 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::{Ts, VolumeId},
-    protocol::erase::{TrashEntry, TrashKind},
-    wire::ShardId,
+    wire::{
+        ShardId,
+        erase::{TrashEntry, TrashKind},
+    },
 };
 use parking_lot::Mutex;
 

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use dulse_shared::{id::VolumeId, protocol::erase::TrashKind};
+use dulse_shared::{id::VolumeId, wire::erase::TrashKind};
 
 use super::{LAPSE, SAVED, SHARD, TORN, Trash, TrashFileName};
 

@@ -10,7 +10,7 @@ use std::{
 
 use dulse_shared::{
     id::{Cookie, Ts},
-    protocol::undelete::Period,
+    wire::undelete::Period,
 };
 
 use super::ended::EndedVersion;

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use dulse_shared::{id::Ts, protocol::undelete::Period, size::ByteSize};
+use dulse_shared::{id::Ts, size::ByteSize, wire::undelete::Period};
 
 use super::{
     ended::{EndedVersion, EndedVersions, newest_stamp},

@@ -11,7 +11,7 @@ use std::{
 
 use dulse_shared::{
     disk::{DiskFailure, parent},
-    protocol::replicas::NOT_WRITABLE,
+    wire::replicas::NOT_WRITABLE,
 };
 
 use super::{

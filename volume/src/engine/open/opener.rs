@@ -10,11 +10,11 @@ use std::{
 use dulse_shared::{
     disk::DiskFailure,
     id::{ClusterId, LogIndex, Ts},
-    protocol::{
+    wire::{
+        Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState,
         marks::{Mark, VolumeMark},
         replicas::OF_OTHER_CLUSTER,
     },
-    wire::{Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState},
 };
 use parking_lot::Mutex;
 

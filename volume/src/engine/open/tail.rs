@@ -6,7 +6,7 @@
 
 use std::{io, ops::Range};
 
-use dulse_shared::protocol::replicas::HAS_GAP;
+use dulse_shared::wire::replicas::HAS_GAP;
 
 use super::{
     error::OpenError,

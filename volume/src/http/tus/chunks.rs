@@ -10,9 +10,8 @@ use dulse_shared::{
     backoff::doubled,
     form::OCTET_STREAM,
     id::Fid,
-    net::{gateway::GATEWAY_PREFIX, peer::PeerError},
-    protocol::{chunk_mark::UploadId, upload_query::UploadQuery},
-    wire::{AssignResponse, Chunk, Code, Problem},
+    net::{gateway::GATEWAY_PREFIX, peer::PeerError, upload_query::UploadQuery},
+    wire::{AssignResponse, Chunk, Code, Problem, chunk_mark::UploadId},
 };
 use futures_util::{StreamExt, stream};
 use tokio::time::timeout;

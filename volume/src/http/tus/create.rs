@@ -10,9 +10,8 @@ use dulse_shared::{
         incoming::{Incoming, Pace},
         upload_link::MAX_NEEDLES,
     },
-    protocol::chunk_mark::UploadId,
     size::ByteSize,
-    wire::{Code, Problem},
+    wire::{Code, Problem, chunk_mark::UploadId},
 };
 
 use super::{

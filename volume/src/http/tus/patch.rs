@@ -15,8 +15,7 @@ use dulse_shared::{
         incoming::{Incoming, Pace, piped},
         upload_link::MAX_NEEDLES,
     },
-    protocol::chunk_mark::UploadId,
-    wire::{Chunk, Code, Problem},
+    wire::{Chunk, Code, Problem, chunk_mark::UploadId},
 };
 use futures_util::{StreamExt, stream};
 use tokio::sync::{mpsc, oneshot};

@@ -5,8 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 use axum::http::Request;
 use dulse_shared::{
     id::{NeedleKey, Ts, VolumeId},
-    protocol::{needle_restore::RestoreMode, undelete::Undelete},
-    wire::{Code, Problem},
+    wire::{Code, Problem, needle_restore::RestoreMode, undelete::Undelete},
 };
 
 use crate::{

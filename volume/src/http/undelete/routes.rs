@@ -10,11 +10,11 @@ use axum::{
     routing::{get, post},
 };
 use dulse_shared::{
-    protocol::{
-        json_request::JsonRequest,
+    net::json_request::JsonRequest,
+    wire::{
+        Code, Problem,
         undelete::{DiskSpace, RecordLapse, Search, Undelete},
     },
-    wire::{Code, Problem},
 };
 
 use super::{restore::restore, search::search};

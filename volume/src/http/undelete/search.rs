@@ -8,7 +8,7 @@ use std::{
 
 use dulse_shared::{
     id::{NeedleKey, Ts, VolumeId},
-    protocol::undelete::{Period, RecordPlace, Search, SearchLine},
+    wire::undelete::{Period, RecordPlace, Search, SearchLine},
 };
 
 use crate::{

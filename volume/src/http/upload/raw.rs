@@ -6,8 +6,10 @@
 use axum::http::request::Parts;
 use dulse_shared::{
     form::FileInfo,
-    net::incoming::{Incoming, Pace},
-    protocol::body_custody::BodyCustody,
+    net::{
+        body_custody::BodyCustody,
+        incoming::{Incoming, Pace},
+    },
     wire::Problem,
 };
 

@@ -7,8 +7,11 @@ use std::{
 
 use dulse_shared::{
     clock::BootTime,
-    net::{refusals::Refusals, trust::TrustedClients},
-    protocol::access::{AccessReport, Protections},
+    net::{
+        access::{AccessReport, Protections},
+        refusals::Refusals,
+        trust::TrustedClients,
+    },
 };
 
 #[derive(Default)]

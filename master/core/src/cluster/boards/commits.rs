@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_shared::{clock::BootTime, id::VolumeId, protocol::marks::CommitReport};
+use dulse_shared::{clock::BootTime, id::VolumeId, wire::marks::CommitReport};
 use parking_lot::Mutex;
 
 /// For each volume, the latest reported commit position, and the time since which the volume's mark

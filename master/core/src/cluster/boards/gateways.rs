@@ -8,10 +8,10 @@ use std::{
 
 use dulse_shared::{
     clock::BootTime,
-    protocol::inventory::{GatewayStatus, ProcessInfo},
     traffic::Traffic,
     wire::{
         Code, FeatureLevel, GatewayReport, Problem, S3Totals, SignatureCheck, bounded_sentence,
+        inventory::{GatewayStatus, ProcessInfo},
     },
 };
 use parking_lot::Mutex;

@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, sync::OnceLock};
 
 use dulse_shared::{
-    net::{public_tls::PublicTls, trust::TrustedClients},
-    protocol::{access::AccessReport, inventory::ProcessInfo},
+    net::{access::AccessReport, public_tls::PublicTls, trust::TrustedClients},
     version,
-    wire::MasterReport,
+    wire::{MasterReport, inventory::ProcessInfo},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    protocol::pending_copies::PendingCopies,
+    wire::pending_copies::PendingCopies,
 };
 use parking_lot::Mutex;
 

@@ -7,7 +7,10 @@ use dulse_master_raft::{
     cluster_state::{Command, desired::DesiredChange},
     finding::named,
 };
-use dulse_shared::{net::peer::PeerClient, protocol::replicas::SecondCopies, wire::Member};
+use dulse_shared::{
+    net::peer::PeerClient,
+    wire::{Member, replicas::SecondCopies},
+};
 use futures_util::future::join_all;
 
 use super::replaced::servers_to_forget;

@@ -97,11 +97,11 @@ mod tests {
     use dulse_master_raft::cluster_state::Command;
     use dulse_shared::{
         clock::BootTime,
-        protocol::{
-            heartbeat::ServerFacts,
+        net::heartbeat::ServerFacts,
+        wire::{
+            Epoch, Heartbeat, Incarnation,
             replicas::{ReplicaContents, SetAsideReplica},
         },
-        wire::{Epoch, Heartbeat, Incarnation},
     };
 
     use super::*;

@@ -9,7 +9,7 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
-    protocol::pending_copies::{CopyFigures, PendingCopies, STALL_LIMIT, stall_limit},
+    wire::pending_copies::{CopyFigures, PendingCopies, STALL_LIMIT, stall_limit},
 };
 
 use super::needs::Need;

@@ -6,7 +6,9 @@ use std::{
 };
 
 use dulse_shared::{
-    clock::BootTime, id::ServerId, protocol::pending_copies::STALL_LIMIT, wire::Incarnation,
+    clock::BootTime,
+    id::ServerId,
+    wire::{Incarnation, pending_copies::STALL_LIMIT},
 };
 
 use crate::topology::{Topology, VolumeServer};

@@ -21,8 +21,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         tasks::Tasks,
     },
-    protocol::replicas::ReplicaStatus,
-    wire::route,
+    wire::{replicas::ReplicaStatus, route},
 };
 use tokio::{task::JoinSet, time::timeout};
 

@@ -9,8 +9,7 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
-    protocol::replicas::ReplicaStatus,
-    wire::{Epoch, VolumeConfig, VolumeState},
+    wire::{Epoch, VolumeConfig, VolumeState, replicas::ReplicaStatus},
 };
 
 /// How long a target that failed is excluded from the volume's repair.

@@ -7,8 +7,7 @@ use dulse_master_raft::cluster_state::{ClusterState, Move, marks::Marks};
 use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
-    protocol::replicas::ConfigureReplicas,
-    wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState},
+    wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState, replicas::ConfigureReplicas},
 };
 
 use crate::{

@@ -15,12 +15,12 @@ use dulse_master_raft::cluster_state::{ClusterState, NextEpoch, VolumeChange};
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
-    protocol::{
+    wire::{
+        Incarnation, LEASE, Member, VolumeConfig, VolumeState,
         marks::{CommitReport, Position},
         replicas::{ConfigureReplicas, ReplicaStatus},
         staging::StagingProgress,
     },
-    wire::{Incarnation, LEASE, Member, VolumeConfig, VolumeState},
 };
 
 use super::{

@@ -12,11 +12,11 @@ use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
-    protocol::{
+    wire::{
+        Incarnation, Member, VolumeConfig, VolumeState,
         replicas::ConfigureReplicas,
         staging::{StagingOrder, StagingProgress},
     },
-    wire::{Incarnation, Member, VolumeConfig, VolumeState},
 };
 
 use super::facts::{add_config, has_leaving, needs_replica};

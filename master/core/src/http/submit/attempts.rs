@@ -7,8 +7,7 @@ use dulse_shared::{
     backoff::doubled,
     id::VolumeId,
     net::gateway::Caller,
-    protocol::chunk_mark::UploadId,
-    wire::{Code, Problem, UploadResponse},
+    wire::{Code, Problem, UploadResponse, chunk_mark::UploadId},
 };
 
 use super::leftovers::Leftovers;

@@ -10,9 +10,8 @@ use bytes::Bytes;
 use dulse_shared::{
     form::{FileInfo, OCTET_STREAM, boundary, disposition},
     net::incoming::{Incoming, max_body_bytes, piped, too_large},
-    protocol::chunk_mark::UploadId,
     size::ByteSize,
-    wire::{Chunk, ChunkList, Code, Problem, UploadResponse},
+    wire::{Chunk, ChunkList, Code, Problem, UploadResponse, chunk_mark::UploadId},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc;

@@ -7,9 +7,8 @@ use axum::{
 };
 use dulse_shared::{
     net::{gateway::Caller, incoming::Incoming},
-    protocol::chunk_mark,
     size::ByteSize,
-    wire::{Code, Problem, SubmitResponse, UploadResponse},
+    wire::{Code, Problem, SubmitResponse, UploadResponse, chunk_mark},
 };
 
 use super::{

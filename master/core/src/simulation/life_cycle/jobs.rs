@@ -9,11 +9,10 @@ use std::{
 use dulse_shared::{
     capacity::Work,
     id::{LogIndex, ServerId, VolumeId},
-    protocol::{replicas::ReplicaStatus, staging::StagingProgress},
     wire::{
         CodingJob, CodingJobState, CodingOrder, CodingTask, Conversion, CopyReport, Epoch,
         Generation, GenerationId, LogReport, LogTip, ShardId, ShardReport, VolumeConfig,
-        VolumeState,
+        VolumeState, replicas::ReplicaStatus, staging::StagingProgress,
     },
 };
 

@@ -20,8 +20,8 @@ use dulse_shared::{
     capacity::Work,
     clock::Clock,
     id::VolumeId,
-    protocol::{heartbeat::HeartbeatResponse, replicas::ReplicaStatus},
-    wire::{CodingStage, ErasurePolicy, FeatureLevel},
+    net::heartbeat::HeartbeatResponse,
+    wire::{CodingStage, ErasurePolicy, FeatureLevel, replicas::ReplicaStatus},
 };
 use futures_util::FutureExt;
 use rand::{SeedableRng, rngs::SmallRng};

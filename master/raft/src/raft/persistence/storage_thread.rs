@@ -8,7 +8,7 @@
 
 use std::{io, sync::Arc, thread};
 
-use dulse_shared::{disk::parent, protocol::disk_probe::DiskProbe};
+use dulse_shared::disk::{parent, probe::DiskProbe};
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};

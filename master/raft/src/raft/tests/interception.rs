@@ -9,8 +9,7 @@ use axum::{
     routing::{get, post},
 };
 use dulse_shared::{
-    net::tasks::Tasks,
-    protocol::call::serve_calls,
+    net::{call::serve_calls, tasks::Tasks},
     wire::{FeatureLevel, Problem, ProblemBody, ServerLevels},
 };
 use futures_util::FutureExt;

@@ -8,9 +8,9 @@ use std::{future::Future, time::Duration};
 use dulse_shared::{
     net::{
         address::ServerAddress,
+        call::CallClient,
         peer::{PeerClient, PeerError},
     },
-    protocol::call::CallClient,
     wire::Code,
 };
 use futures_util::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};

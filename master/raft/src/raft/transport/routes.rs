@@ -14,8 +14,7 @@ use axum::{
     routing::{get, post},
 };
 use dulse_shared::{
-    net::{feature_level::caller_level, tasks::Tasks},
-    protocol::call::serve_calls,
+    net::{call::serve_calls, feature_level::caller_level, tasks::Tasks},
     wire::{Code, Problem},
 };
 use futures_util::{FutureExt, StreamExt};

@@ -9,9 +9,9 @@
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use dulse_shared::{
+    disk::probe::{DiskProbe, blames_disk},
     id::ServerId,
     net::tasks::Tasks,
-    protocol::disk_probe::{DiskProbe, blames_disk},
     wire::FeatureLevel,
 };
 use dulse_volume::disk::IDENTITY_FILE;

@@ -1,5 +1,5 @@
 //! The messages about *staged copies*, which the target of a move fetches while the volume takes
-//! writes. They travel with the leader's polls: see [`crate::protocol::replicas::ConfigureReplicas`].
+//! writes. They travel with the leader's polls: see [`crate::wire::replicas::ConfigureReplicas`].
 
 use std::time::Duration;
 

@@ -3,20 +3,20 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    disk::progress::DiskStatus,
     id::VolumeId,
-    net::trust::TrustedClients,
-    protocol::{
+    net::{
         access::{AccessReport, Protections},
-        corruption::CorruptReplica,
-        disk_progress::DiskStatus,
-        marks::{CommitReport, VolumeMark},
-        pending_copies::CopyState,
-        replicas::{SetAsideReplica, SurplusReplica},
-        verification::{Verification, VerificationOrders},
+        trust::TrustedClients,
     },
     wire::{
         CatalogPosition, Epoch, FeatureLevel, Heartbeat, HeartbeatAnswer, Problem, RunToken,
         Timeline,
+        corruption::CorruptReplica,
+        marks::{CommitReport, VolumeMark},
+        pending_copies::CopyState,
+        replicas::{SetAsideReplica, SurplusReplica},
+        verification::{Verification, VerificationOrders},
     },
 };
 
@@ -105,7 +105,7 @@ pub struct ServerFacts {
     pub access: AccessReport,
 }
 
-/// The [progress](crate::protocol::disk_progress) of one data directory's disk, as reported in a heartbeat.
+/// The [progress](crate::disk::progress) of one data directory's disk, as reported in a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DiskState {

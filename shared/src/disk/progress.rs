@@ -3,7 +3,7 @@
 //!
 //! A disk *waits* while a write is running and no write finishes, or likewise for syncs. The two
 //! are tracked separately: a frozen file system still syncs, and a dead device still accepts cached
-//! writes. [Test writes](crate::protocol::disk_probe) check an idle disk, and distinguish one long operation
+//! writes. [Test writes](crate::disk::probe) check an idle disk, and distinguish one long operation
 //! from a disk that finishes nothing. [`DiskStatus`] has the two stages of a long wait.
 //!
 //! A disk that makes progress can still be *slow*. A long sync may just have had much to write, so it

@@ -27,7 +27,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 
-use crate::protocol::disk_progress::{DiskProgress, DiskStatus, TICK};
+use crate::disk::progress::{DiskProgress, DiskStatus, TICK};
 
 /// How long test writes must keep failing before the directory has failed. A reset of the disk's
 /// link is shorter.

@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use super::{
-    chunk_mark::{self, UploadId},
-    needle_restore::{self, RestoreMode},
-};
 use crate::{
     id::Ttl,
     net::query::Query,
-    wire::{Code, Problem},
+    wire::{
+        Code, Problem,
+        chunk_mark::{self, UploadId},
+        needle_restore::{self, RestoreMode},
+    },
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -3,7 +3,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{id::VolumeId, net::pages::in_words, size::ByteSize};
+use crate::{duration::in_words, id::VolumeId, size::ByteSize};
 use serde::{Deserialize, Serialize};
 
 /// How long work may go without advancing before it needs an operator.

@@ -4,13 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{ClusterId, ServerId, VolumeId},
-    protocol::{
-        marks::{Position, VolumeMark},
-        staging::{StagingOrder, StagingProgress},
-    },
     wire::{
         Epoch, GenerationId, Incarnation, LogReport, Neighbour, UnservedVolume, VolumeConfig,
         VolumeReport,
+        marks::{Position, VolumeMark},
+        staging::{StagingOrder, StagingProgress},
     },
 };
 
