@@ -16,6 +16,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The chart is compared with the last release's.
+          fetch-depth: 0
           persist-credentials: false
       # As root it installs what is missing, and runs the fault tests in network namespaces.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run

@@ -1,10 +1,12 @@
 """Renders the Helm chart without a cluster, as Argo CD does, and checks the manifests.
 
-    scripts/check chart
+    scripts/check chart [--install-only]
 
-It uses the `helm` in the path, or else installs one from conda-forge. The check `kubernetes` runs the chart.
+It uses the `helm` in the path, or else installs one from conda-forge. The comparison with the last release's chart
+needs that release's commit, and is left out in a clone that lacks it. The check `kubernetes` runs the chart.
 """
 
+import argparse
 import json
 import os
 import shutil
@@ -14,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from chart_sources import CHART, HELM_PACKAGE, ZONE_LABEL, parent_chart, released_chart
+from chart_sources import CHART, HELM_PACKAGE, ZONE_LABEL, has_release, parent_chart, released_chart
 from commands import SCRATCH, exit_on_failure, expect, expect_failure, passed, run, use_conda_packages
 
 Resource = dict[str, Any]
@@ -255,8 +257,13 @@ def check_upgrade() -> None:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--install-only", action="store_true")
+    options = parser.parse_args()
     if not shutil.which("helm"):
         use_conda_packages(HELM_PACKAGE)
+    if options.install_only:
+        return
     check_mistakes()
     check_secrets()
     check_zones()
@@ -268,7 +275,10 @@ def main() -> None:
     check_drain()
     check_openshift()
     check_subchart()
-    check_upgrade()
+    if has_release():
+        check_upgrade()
+    else:
+        print("The upgrade from the last release's chart was NOT checked: it needs a clone with its full history")
 
 
 if __name__ == "__main__":

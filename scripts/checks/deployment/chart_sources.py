@@ -7,11 +7,16 @@ from pathlib import Path
 
 from commands import DEPLOY, ROOT, SCRATCH, run
 
+from launcher import attempt
 from release import RELEASE
 
 CHART = DEPLOY / "chart"
 HELM_PACKAGE = "kubernetes-helm=4.2.0"
 ZONE_LABEL = "topology.kubernetes.io/zone"
+
+
+def has_release() -> bool:
+    return bool(shutil.which("git")) and attempt("git", "cat-file", "-e", RELEASE, cwd=ROOT).returncode == 0
 
 
 @functools.cache
