@@ -115,11 +115,6 @@ class Server(ServerProcess):
             time.sleep(0.002)
         raise ScriptError(f"{self.kind}: not within {limit_s} s: {what}\n{self.log_tail()}")
 
-    def file_count(self):
-        """Needles stored since the volumes began, overwritten and deleted ones included."""
-        status = get_json(self.volume, "/status")
-        return sum(volume.get("FileCount", 0) for volume in status.get("Volumes") or [])
-
 
 class VolumeServer(ServerProcess):
     """Another volume server of a cluster."""

@@ -5,11 +5,9 @@ import os
 import random
 import subprocess
 
-from servers import ScriptError, assign, say
+from servers import ScriptError, assign
 
 BODY_BYTES = 1024
-# wrk sleeps to the end of its time even when the work is done, so it is given in slices.
-SLICE_S = 10
 CONNECTIONS = 64
 THREADS = 2
 FIDS_PER_ASSIGN = 10_000
@@ -76,14 +74,3 @@ class Load:
             answered += own[1 : max(used[thread] - CONNECTIONS, 1)]
             left += own[used[thread] :]
         return answered, left
-
-
-def write_needles(server, directory, body, needles):
-    """Stores at least that many needles; the fids that were certainly answered."""
-    left, answered = fresh_fids(server, needles + needles // 10), []
-    while server.file_count() < needles:
-        load = Load(server, directory, "puts", left, SLICE_S, body=body)
-        written, left = load.split(load.counts()["used"])
-        answered += written
-        say(f"{server.file_count()} needles stored")
-    return answered

@@ -91,19 +91,15 @@ SOAK_ONCE = (
 BENCHMARKS_COMPARED = (
     "catalog-expiry",
     "failover",
-    "full-scan",
     "hostile",
-    "large-cluster",
     "many-collections",
     "needle-map",
     "pages --only night --only many-volumes",
     "peers --systems dulse --idle-seconds 1",
     "repair-rate",
-    "restart-million",
     "s3-import benchmark",
     "s3-policy-limit",
     "start-time",
-    "vacuum-under-load",
 )
 BENCHMARKS_REPORTED = (
     "backup-cost",
@@ -111,7 +107,6 @@ BENCHMARKS_REPORTED = (
     "catalog-migration --kills never",
     "catalog-scale",
     "codec",
-    "erasure",
     "fid-files",
     "first-run",
     "hard-disks",

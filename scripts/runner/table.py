@@ -177,7 +177,6 @@ GROUPS = {
     },
     "Benchmarks against other stores": {
         "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),
-        "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
         "hard-disks": Check("bench/peers/hard_disks.py", DOWNLOAD, f"{WRK} {FUSE_DISKS} nginx"),
         "jobs": Check("bench/peers/jobs.py", DOWNLOAD, f"{WITH_MINIO} aws vips /usr/share/backgrounds/mate"),
         "peers": Check(
@@ -210,21 +209,17 @@ GROUPS = {
             "bench/fid_files.py", Small("--only ls --only vacuum --only commands --scale 0.01"), "wrk curl"
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
-        "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
-        "large-cluster": Check("bench/large_cluster.py", SPEED, WRK),
         "many-collections": Check("checks/many_collections.py", Small("--collections 20")),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
         ),
         "needle-map": Check("bench/needle_map.py", OWN_BUILD, "cargo", needs_dulse=False),
-        "restart-million": Check("checks/restart_million.py", SPEED, "wrk"),
         "start-time": Check("checks/start_time.py", SPEED),
     },
     "Benchmarks of failover and background work": {
         "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --gateways 2 --settle 0"), POSTGRES),
         "failover": Check("checks/failover.py", SPEED, NETWORKS),
         "repair-rate": Check("checks/repair_rate.py", SPEED),
-        "vacuum-under-load": Check("checks/vacuum_under_load.py", SPEED, "wrk"),
     },
 }
 CHECKS = {name: check for group in GROUPS.values() for name, check in group.items()}
