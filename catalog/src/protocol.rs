@@ -1,37 +1,68 @@
 //! The routes by which gateways and followers call the embedded catalog on the leader's cluster
 //! port.
 
-use std::fmt;
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use dulse_shared::{
-    net::peer::PeerError,
-    wire::{Code, Problem},
+    id::ClusterId,
+    net::{
+        call::{Calls, Encoding},
+        peer::PeerError,
+        route::{Get, Post, Stream},
+    },
+    wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
 use serde::{Deserialize, Serialize};
 
 use crate::contract::CommitOutcome;
 
-/// The route for lookups: `POST` keys, and get the row of each.
-pub const ROWS: &str = "/leader/catalog/rows";
-/// The route for scans: `POST` a scan, and get a page.
-pub const SCAN: &str = "/leader/catalog/scan";
-/// The route for commits: `POST` a commit, and get whether its conditions held.
-pub const COMMIT: &str = "/leader/catalog/commit";
-/// The route for exports: `GET` the whole catalog as a [row stream](crate::row_stream).
-pub const EXPORT: &str = "/leader/catalog/export";
-/// The route for the change log: `GET` it with `/SEGMENT` appended, for a row stream of the changes
-/// since that segment.
-pub const CHANGES: &str = "/leader/catalog/changes";
-/// The route that returns the cluster's feature level for an empty `POST`.
-pub const LEVEL: &str = "/leader/catalog/level";
-/// The route that returns the cluster's id for an empty `POST`.
-pub const CLUSTER: &str = "/leader/catalog/cluster";
-/// The route that salvages a damaged catalog on an empty `POST`. It returns a [`Salvage`], or
-/// `null` if the catalog is healthy.
-pub const SALVAGE: &str = "/leader/catalog/salvage";
+/// Returns the row of each key.
+pub const ROWS: Post<Vec<String>, Vec<Option<Row>>> = Post::new(ROWS_CALLS.path);
+pub const SCAN: Post<Scan, Page> = Post::new(SCAN_CALLS.path);
+/// Returns whether the commit's conditions held.
+pub const COMMIT: Post<Commit, bool> = Post::new(COMMIT_CALLS.path);
+/// Returns the whole catalog as a [row stream](crate::row_stream).
+pub const EXPORT: Get<Stream> = Get::new("/leader/catalog/export");
+/// Joined with a segment of the change log, it returns a row stream of the changes since then.
+pub const CHANGES: Get<Stream> = Get::new("/leader/catalog/changes");
+pub const LEVEL: Post<(), FeatureLevel> = Post::new("/leader/catalog/level");
+pub const CLUSTER: Post<(), ClusterId> = Post::new("/leader/catalog/cluster");
+/// Salvages a damaged catalog. Returns `None` if the catalog is healthy.
+pub const SALVAGE: Post<(), Option<Salvage>> = Post::new("/leader/catalog/salvage");
 
-/// The maximum size of a request. The leader closes the connection of a larger framed call.
+/// The same lookups, scans and commits as framed calls.
+pub const ROWS_CALLS: Calls<RowsCall<'static>, Vec<Option<Row>>> = calls("/leader/catalog/rows");
+pub const SCAN_CALLS: Calls<Scan, Page> = calls("/leader/catalog/scan");
+pub const COMMIT_CALLS: Calls<CommitCall<'static>, bool> = calls("/leader/catalog/commit");
+
 pub const MAX_REQUEST_BYTES: usize = 512 << 10;
+
+const fn calls<Q, A>(path: &'static str) -> Calls<Q, A> {
+    Calls::new(path, Encoding::Binary, MAX_REQUEST_BYTES)
+}
+
+/// The keys of a lookup.
+pub type RowsCall<'a> = Cow<'a, [String]>;
+
+/// A [`Commit`] that serializes its empty fields too.
+#[derive(Serialize, Deserialize)]
+pub struct CommitCall<'a> {
+    expect: Cow<'a, [(String, u64)]>,
+    expect_none: Cow<'a, [(String, String)]>,
+    rows: Cow<'a, [(String, Option<Arc<str>>)]>,
+}
+
+impl<'a> From<&'a Commit> for CommitCall<'a> {
+    fn from(Commit { expect, expect_none, rows }: &'a Commit) -> Self {
+        Self { expect: expect.into(), expect_none: expect_none.into(), rows: rows.into() }
+    }
+}
+
+impl From<CommitCall<'_>> for Commit {
+    fn from(CommitCall { expect, expect_none, rows }: CommitCall<'_>) -> Self {
+        Self { expect: expect.into(), expect_none: expect_none.into(), rows: rows.into() }
+    }
+}
 
 /// Whether a commit may be applied even though its call failed with this error. If so, it must not
 /// be resent.

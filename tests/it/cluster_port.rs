@@ -19,6 +19,7 @@ use dulse_shared::{
         listening::Listening,
         metrics::Metrics,
         peer::{Distrust, PeerClient, PeerError},
+        route::Post,
         server_verifier::crypto_provider,
         tasks::Tasks,
     },
@@ -216,8 +217,8 @@ fn ask(identity: &ClusterIdentity, port: SocketAddr, route: &Route) -> Result<Va
     let address = port.to_string();
     runtime().block_on(async {
         match route.0 {
-            Method::GET => client.fetch(&address, route.1, LIMIT).await,
-            Method::POST => client.post(&address, route.1, &json!({}), LIMIT).await,
+            Method::GET => client.fetch_api(&address, route.1, LIMIT).await,
+            Method::POST => client.post(&address, Post::new(route.1), &json!({}), LIMIT).await,
             ref other => panic!("no test knows how to ask for {other}"),
         }
     })

@@ -8,10 +8,11 @@ use std::{
 };
 
 use axum::{Json, Router, body::Body, http::Request, routing};
-use dulse_catalog::protocol::{COMMIT, ROWS};
+use dulse_catalog::protocol::{COMMIT_CALLS, ROWS_CALLS};
 use dulse_shared::{
     clock::Clock,
     net::{
+        feature_level::LEVELS,
         gateway::{ClusterPortClient, ServerPorts},
         listening::Listening,
         metrics::{Metrics, RequestMetrics},
@@ -19,7 +20,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
-    wire::{FeatureLevel, ServerLevels},
+    wire::FeatureLevel,
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -50,7 +51,7 @@ impl MockServer {
     /// A server whose release supports levels up to `level`.
     pub fn supporting(level: u32, at: &Listening, port: u16) -> Self {
         let levels = Json(json!({"active": level, "supported": level}));
-        Self::start_at(at, port, Router::new().route(ServerLevels::ROUTE, routing::get(levels)))
+        Self::start_at(at, port, Router::new().route(LEVELS.target(), routing::get(levels)))
     }
 
     fn start_at(at: &Listening, port: u16, routes: Router) -> Self {
@@ -205,7 +206,8 @@ fn scenario_recovery_keeps_the_highest_level_of_the_volume_servers() {
 fn scenario_finalizing_refuses_an_older_gateway_on_its_open_connections() {
     let [server, _volume] = pair_at([LOWEST; 2]);
     assert_eq!(level(&server), LOWEST);
-    let mut connections = [ROWS, COMMIT].map(|route| CallConnection::open(&server, route, LOWEST));
+    let mut connections = [ROWS_CALLS.path, COMMIT_CALLS.path]
+        .map(|route| CallConnection::open(&server, route, LOWEST));
     for connection in &mut connections {
         let error = connection.call();
         assert!(error.contains("invalid message"), "{error}");

@@ -5,7 +5,10 @@ use std::{fs, path::Path};
 use dulse_catalog::{Commit, lineage::RENEWAL_KEY};
 use dulse_cli_roles::s3_catalog::S3Catalog;
 use dulse_client::Client;
-use dulse_shared::wire::{Lineage, LineageOffer};
+use dulse_shared::{
+    net::routes,
+    wire::{Lineage, LineageOffer},
+};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -106,7 +109,7 @@ fn a_running_leader_that_lacks_an_epoch_is_detected() {
     let identity: Value =
         serde_json::from_slice(&fs::read(server.dir().join("dulse.json")).unwrap()).unwrap();
     let id = |name: &str| identity[name].as_str().unwrap();
-    let url = format!("http://{}{}", server.volume_cluster_address(), LineageOffer::ROUTE);
+    let url = format!("http://{}{}", server.volume_cluster_address(), routes::LINEAGE);
     eventually("the later epoch is stored", LIMIT, || {
         let file = fs::read(server.dir().join("catalog.lineage")).ok()?;
         let text = str::from_utf8(file.get(1..)?.split(|byte| *byte == 0).next()?).ok()?;

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use dulse_cli_roles::s3_catalog::S3Catalog;
 use dulse_client::Client;
-use dulse_shared::wire::{Commit, GatewayReport, S3Status};
+use dulse_shared::{
+    net::routes,
+    wire::{Commit, S3Status},
+};
 use reqwest::Method;
 use serde_json::json;
 
@@ -18,7 +21,7 @@ use crate::{
 fn a_gateway_of_an_earlier_release_is_a_risk() {
     let master = Server::builder().role(Role::Master).start();
     let _volume = master.volume_server().start();
-    let url = format!("http://{}{}", master.master_cluster_address(), GatewayReport::ROUTE);
+    let url = format!("http://{}{}", master.master_cluster_address(), routes::GATEWAY_REPORT);
     let level = dulse_shared::wire::FeatureLevel::LOWEST.to_string();
     let headers = [("content-type", "application/json"), ("dulse-feature-level", &level)];
     let report = json!({ "run": 7, "address": "old:8333" }).to_string();
@@ -37,7 +40,7 @@ fn quarantine_and_backlog_are_information_and_findings_are_risks() {
     let publish = |value: String| {
         let rows = vec![(S3Status::KEY.to_owned(), Some(value.into()))];
         assert!(runtime().block_on(catalog.commit(&Commit { rows, ..Commit::default() })).unwrap());
-        call_master(&master, GatewayReport::ROUTE, &json!({"status_age_secs": 0}));
+        call_master(&master, routes::GATEWAY_REPORT.target(), &json!({"status_age_secs": 0}));
     };
     let page = |path: &str| get(&format!("{}/{path}", master.master_url()));
     let status = || {

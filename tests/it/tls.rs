@@ -12,7 +12,7 @@ use std::{
 
 use axum::{body::Body, http::Request};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use dulse_shared::net::server_verifier::crypto_provider;
+use dulse_shared::net::{route::Get, server_verifier::crypto_provider};
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -131,7 +131,8 @@ fn scenario_a_certificate_that_expires_tomorrow_warns_for_every_role_until_it_is
     let metrics = runtime().block_on(async {
         let http =
             PeerClient::for_public_ports(Some(&Authorities::read(&files.authority).unwrap()));
-        let body = http.download(&server.master_url().replace("https://", ""), "/metrics").await;
+        let body =
+            http.download(&server.master_url().replace("https://", ""), Get::new("/metrics")).await;
         words(&axum::body::to_bytes(body.unwrap(), usize::MAX).await.unwrap())
     });
     let series = metrics.lines().filter(|line| line.starts_with("dulse_certificate_expiry"));
@@ -149,7 +150,7 @@ fn the_openapi_description_of_a_volume_server_has_the_scheme_https() {
     let server = start(Role::Server, &files, None);
     let http = PeerClient::for_public_ports(Some(&Authorities::read(&files.authority).unwrap()));
     let address = server.master_url().replace("https://", "");
-    let fetched = runtime().block_on(http.fetch(&address, "/openapi-volume.json", LIMIT));
+    let fetched = runtime().block_on(http.fetch_api(&address, "/openapi-volume.json", LIMIT));
     let description: serde_json::Value = fetched.unwrap();
     assert_eq!(description["servers"][0]["variables"]["scheme"]["default"], "https");
 }
@@ -257,7 +258,7 @@ fn a_certificate_is_renewed_while_the_server_runs() {
         let http =
             PeerClient::for_public_ports(Some(&Authorities::read(&files.authority).unwrap()));
         let answer: Result<serde_json::Value, PeerError> =
-            runtime().block_on(http.fetch(&address, "/cluster/status", LIMIT));
+            runtime().block_on(http.fetch_api(&address, "/cluster/status", LIMIT));
         answer.is_ok()
     };
     assert!(!has_new(), "it is not for that name");

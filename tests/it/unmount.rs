@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use dulse_shared::wire::{Lineage, LineageOffer};
+use dulse_shared::{
+    net::routes,
+    wire::{Lineage, LineageOffer},
+};
 use reqwest::Method;
 use serde_json::{Value, from_value};
 
@@ -23,7 +26,7 @@ fn a_server_does_not_acknowledge_what_it_would_write_into_an_empty_mount_point()
         let cluster = from_value(identity["cluster"].clone()).unwrap();
         let server = from_value(identity["server"].clone()).unwrap();
         let offer = LineageOffer::new(cluster, server, lineage.clone(), Lineage::default());
-        let url = format!("http://{}{}", volume.volume_cluster_address(), LineageOffer::ROUTE);
+        let url = format!("http://{}{}", volume.volume_cluster_address(), routes::LINEAGE);
         let headers = [("content-type", "application/json"), crate::http::PEER];
         send(Method::POST, &url, &headers, serde_json::to_vec(&offer).unwrap()).json()
     };

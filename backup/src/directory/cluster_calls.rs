@@ -5,9 +5,9 @@ use std::time::Duration;
 use dulse_client::{error::ClientError, files::client::Client};
 use dulse_shared::{
     id::VolumeId,
+    net::routes,
     wire::{
-        ClusterIntent, NextIds, RestoreTarget, RestoreVolume, RestoredSetting,
-        mirror::MirrorReport, route,
+        ClusterIntent, NextIds, RestoreTarget, RestoreVolume, RestoredSetting, mirror::MirrorReport,
     },
 };
 
@@ -21,7 +21,7 @@ pub(crate) async fn intent(
     client: &Client,
     retained: Vec<VolumeId>,
 ) -> Result<ClusterIntent, ClientError> {
-    client.post_to_the_leader(route::INTENT, &retained, CALL_LIMIT).await
+    client.post_to_the_leader(routes::INTENT, &retained, CALL_LIMIT).await
 }
 
 /// Commits a backup's settings as the cluster's desired state. The call is idempotent.
@@ -30,19 +30,19 @@ pub async fn restore_settings(
     settings: &[RestoredSetting],
 ) -> Result<(), ClientError> {
     for batch in settings.chunks(RestoredSetting::MAX_PER_REQUEST) {
-        let () = client.post_to_the_leader(route::RESTORE_SETTINGS, &batch, CALL_LIMIT).await?;
+        client.post_to_the_leader(routes::RESTORE_SETTINGS, &batch.to_vec(), CALL_LIMIT).await?;
     }
     Ok(())
 }
 
 /// Prevents the cluster from assigning volume ids and needle keys below `ids`.
 pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientError> {
-    client.post_to_the_leader(route::RESERVE_IDS, &ids, CALL_LIMIT).await
+    client.post_to_the_leader(routes::RESERVE_IDS, &ids, CALL_LIMIT).await
 }
 
 /// Updates a mirror's entry in the cluster's status.
 pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
-    client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
+    client.post_to_the_leader(routes::MIRROR, report, CALL_LIMIT).await
 }
 
 /// Asks the leader to choose a server for a volume that is being restored, unless a server already
@@ -51,5 +51,5 @@ pub async fn assign_volume(
     client: &Client,
     request: &RestoreVolume,
 ) -> Result<RestoreTarget, ClientError> {
-    client.post_to_the_leader(route::RESTORE_VOLUME, request, CALL_LIMIT).await
+    client.post_to_the_leader(routes::RESTORE_VOLUME, request, CALL_LIMIT).await
 }

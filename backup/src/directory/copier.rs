@@ -22,7 +22,7 @@ use dulse_shared::{
     shell::ShellCommand,
     wire::{
         VolumeSpec,
-        mirror::{TailCursor, TailHeader, TailRequest},
+        mirror::{TailCursor, TailHeader, TailRequest, Tolerance},
     },
 };
 use futures_util::{StreamExt, stream};
@@ -33,7 +33,7 @@ use super::{
     VolumeEntry,
     append::IndexTail,
     corrupt_records::{RecordEngine, Scan},
-    download::{Download, Tolerance},
+    download::Download,
     files::remove,
     progress,
     snapshot_header::SnapshotHeader,
@@ -200,7 +200,7 @@ impl<'a> Copier<'a> {
     }
 
     fn tolerance(&self) -> Tolerance {
-        if self.options.engine.is_some() { Tolerance::Zeros } else { Tolerance::None }
+        if self.options.engine.is_some() { Tolerance::ZEROS } else { Tolerance::NONE }
     }
 
     /// Fetches a volume's new records, trying each replica in turn. Replicas are vacuumed and
@@ -217,14 +217,15 @@ impl<'a> Copier<'a> {
         let holders = self.holders(spec.id).await?.into_iter();
         let mut attempts: VecDeque<_> = holders.map(|server| (server, self.tolerance())).collect();
         while let Some((server, tolerance)) = attempts.pop_front() {
-            if tolerance == Tolerance::ZerosAndRows && matches!(verdict, Ok(TailOutcome::Diverged))
+            if tolerance == Tolerance::ZEROS_AND_ROWS
+                && matches!(verdict, Ok(TailOutcome::Diverged))
             {
                 break;
             }
             let tail = self.follow(&server.cluster_url, &request, entry, tolerance).await;
             progress::advance();
-            if tolerance == Tolerance::Zeros && matches!(tail, Ok(TailOutcome::Corrupt)) {
-                attempts.push_back((server, Tolerance::ZerosAndRows));
+            if tolerance == Tolerance::ZEROS && matches!(tail, Ok(TailOutcome::Corrupt)) {
+                attempts.push_back((server, Tolerance::ZEROS_AND_ROWS));
             }
             verdict = match (verdict, tail.map_err(from(server))) {
                 (_, current @ Ok(TailOutcome::Current { .. })) => return current,

@@ -10,20 +10,17 @@ use std::{
     time::Duration,
 };
 
-use axum::{
-    body::Body,
-    http::{Request, header::CONTENT_TYPE},
-};
+use axum::body::Body;
 use dulse_client::files::client::Client;
 use dulse_shared::{
     disk::replace_file,
     id::VolumeId,
-    net::peer::PeerError,
+    net::{peer::PeerError, routes},
     process::progress_bar::Bar,
     wire::{
         Epoch, FileDigest,
-        mirror::{RowsHeader, TailHeader, TailRequest},
-        route,
+        mirror::{RowsHeader, TailHeader, TailRequest, Tolerance},
+        queries::{EpochQuery, RecordQuery},
     },
 };
 use dulse_volume::format::{OffsetWidth, vif};
@@ -53,16 +50,6 @@ const SYNC_INTERVAL_BYTES: u64 = 256 << 20;
 /// KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
-/// What a request accepts besides intact bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Tolerance {
-    None,
-    /// Zeros in place of bad sectors.
-    Zeros,
-    /// Zeros, and after new records their index rows, which lead past the corrupt ones.
-    ZerosAndRows,
-}
-
 /// The rest of a download's response body, after its header has been read.
 pub(crate) struct Download {
     body: Box<dyn AsyncRead + Send + Unpin>,
@@ -76,7 +63,8 @@ pub(crate) async fn replica_epoch(
     cluster_url: &str,
     id: VolumeId,
 ) -> Result<Epoch, PeerError> {
-    client.peers().fetch(cluster_url, &format!("/replica/epoch?volume={id}"), IDLE_LIMIT).await
+    let route = routes::REPLICA_EPOCH.with(&EpochQuery { volume: id, to: None });
+    client.peers().fetch(cluster_url, route, IDLE_LIMIT).await
 }
 
 impl Download {
@@ -87,20 +75,9 @@ impl Download {
         request: &TailRequest,
         tolerance: Tolerance,
     ) -> io::Result<(TailHeader, Self)> {
-        let query = match tolerance {
-            Tolerance::None => "",
-            Tolerance::Zeros => "?zeros=true",
-            Tolerance::ZerosAndRows => "?zeros=true&rows=true",
-        };
-        let post = Request::post(format!("{}{query}", route::REPLICA_TAIL))
-            .header(CONTENT_TYPE, "application/json");
-        let post = post.body(serde_json::to_vec(request)?.into());
-        let body = client
-            .peers()
-            .send(cluster_url, post, IDLE_LIMIT)
-            .await
-            .map_err(io::Error::other)?
-            .into_body();
+        let route = routes::REPLICA_TAIL.with(&tolerance);
+        let body = client.peers().post_for_stream(cluster_url, route, request, IDLE_LIMIT).await;
+        let body = body.map_err(io::Error::other)?;
         let (header, download) = Self::begin(body).await?;
         let header = serde_json::from_str(&header)?;
         let rows = if let TailHeader::Records { rows, .. } = header { rows } else { None };
@@ -116,14 +93,11 @@ impl Download {
         epoch: Epoch,
         record: &CorruptRecord,
     ) -> Result<Option<Self>, PeerError> {
-        let path = format!(
-            "/replica/needle?volume={volume}&key={}&len={}&epoch={}{}",
-            record.key.as_u64(),
-            record.len,
-            epoch.0,
-            record.ts.map_or_else(String::new, |ts| format!("&ts={}", ts.0))
-        );
-        match client.peers().download(cluster_url, &path).await {
+        let query = RecordQuery {
+            ts: record.ts,
+            ..RecordQuery::new(volume, epoch, record.key, record.len)
+        };
+        match client.peers().download(cluster_url, routes::REPLICA_RECORD.with(&query)).await {
             Err(PeerError::Refused { .. }) => Ok(None),
             body => body.map(|body| Some(Self::of(body))),
         }

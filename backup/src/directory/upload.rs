@@ -4,10 +4,7 @@ use std::{io, time::Duration};
 
 use axum::body::{Body, Bytes};
 use dulse_client::files::client::Client;
-use dulse_shared::{
-    process::progress_bar::Bar,
-    wire::{VolumeUpload, route},
-};
+use dulse_shared::{net::routes, process::progress_bar::Bar, wire::VolumeUpload};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
@@ -39,10 +36,14 @@ pub async fn upload_files(
             bar.advance(*sent.borrow());
         }
     };
-    let response =
-        client.peers().stream(cluster_url, route::RESTORE_REPLICA, Body::from_stream(chunks));
+    let response = client.peers().stream(
+        cluster_url,
+        routes::RESTORE_REPLICA,
+        Body::from_stream(chunks),
+        Duration::MAX,
+    );
     let uploaded = tokio::select! {
-        response = response => response.map_err(io::Error::other),
+        response = response => response.map(drop).map_err(io::Error::other),
         () = stalled => Err(io::ErrorKind::TimedOut.into()),
     };
     bar.clear();

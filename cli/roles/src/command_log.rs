@@ -18,7 +18,9 @@ use dulse_s3_gateway::{
     audit::{self, Action, Change, Kind, Outcome, Recorder, Source},
 };
 use dulse_shared::{
-    eprintln, platform,
+    eprintln,
+    net::routes,
+    platform,
     plural::counted,
     process::one_line,
     wire::status::{CommandReport, LineDelivery, command_event},
@@ -171,7 +173,7 @@ impl CommandLog {
     /// gateway has logged it yet.
     async fn send(&self, report: &CommandReport) -> Result<Option<String>, String> {
         let masters = self.masters.get().ok_or("the command knows no master")?;
-        let call = masters.post_to_the_leader(CommandReport::ROUTE, report, LIMIT);
+        let call = masters.post_to_the_leader(routes::COMMAND_REPORT, report, LIMIT);
         match timeout(LIMIT, call).await {
             Ok(Ok(LineDelivery::Logged | LineDelivery::NoAccessLog)) => Ok(None),
             Ok(Ok(LineDelivery::Pending)) => Ok(Some(

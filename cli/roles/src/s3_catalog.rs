@@ -11,7 +11,7 @@ use std::{
 
 use dulse_catalog::{
     Catalog, CommitOutcome, Export,
-    protocol::{self, MAX_REQUEST_BYTES, Salvage, may_be_applied},
+    protocol::{self, CommitCall, RowsCall, Salvage, may_be_applied},
     row_stream::read_export,
 };
 use dulse_client::{
@@ -23,9 +23,11 @@ use dulse_shared::{
     net::{
         call::CallClient,
         peer::{CallError, PeerError},
+        routes,
     },
     wire::{
-        Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan, route,
+        Code, Commit, DescribedNeedles, FeatureLevel, Page, Problem, Row, Scan,
+        queries::NeedlesQuery,
     },
 };
 use futures_util::future::BoxFuture;
@@ -51,9 +53,9 @@ pub type VolumeHolders = (VolumeId, Vec<String>);
 #[derive(Clone, Debug)]
 pub struct S3Catalog {
     client: Client,
-    reads: Arc<CallClient>,
-    scans: Arc<CallClient>,
-    commits: Arc<CallClient>,
+    reads: Arc<CallClient<RowsCall<'static>, Vec<Option<Row>>>>,
+    scans: Arc<CallClient<Scan, Page>>,
+    commits: Arc<CallClient<CommitCall<'static>, bool>>,
     /// Whether reads are repeated after a transient error. A gateway leaves that to its clients.
     is_for_command: bool,
     /// Whether a read has succeeded. Until then, a wrong address fails at once.
@@ -62,11 +64,11 @@ pub struct S3Catalog {
 
 impl From<Client> for S3Catalog {
     fn from(client: Client) -> Self {
-        let calls = |route| Arc::new(CallClient::new(client.peers().clone(), route));
+        let peers = || client.peers().clone();
         Self {
-            reads: calls(protocol::ROWS),
-            scans: calls(protocol::SCAN),
-            commits: calls(protocol::COMMIT),
+            reads: Arc::new(CallClient::new(peers(), protocol::ROWS_CALLS)),
+            scans: Arc::new(CallClient::new(peers(), protocol::SCAN_CALLS)),
+            commits: Arc::new(CallClient::new(peers(), protocol::COMMIT_CALLS)),
             client,
             is_for_command: false,
             has_read: Arc::default(),
@@ -95,7 +97,7 @@ impl S3Catalog {
 
     /// Reads the rows with these keys from one snapshot, in the order of `keys`.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, ClientError> {
-        self.read(&self.reads, &keys).await
+        self.read(&self.reads, &keys.into()).await
     }
 
     /// Reads one page of rows in key order.
@@ -104,14 +106,12 @@ impl S3Catalog {
     }
 
     /// Sends a read to the leader. It is repeated if its connection breaks, which a commit is not.
-    async fn read<A: DeserializeOwned>(
+    async fn read<Q: Serialize, A: DeserializeOwned>(
         &self,
-        calls: &CallClient,
-        request: &(impl Serialize + Sync),
+        calls: &CallClient<Q, A>,
+        request: &Q,
     ) -> Result<A, ClientError> {
-        let call = |address: String| async move {
-            calls.call_with(&address, request, MAX_REQUEST_BYTES, READ_LIMIT).await
-        };
+        let call = |address: String| async move { calls.call(&address, request, READ_LIMIT).await };
         let is_retryable = |error: &PeerError| {
             missed_leader(error)
                 || matches!(error, PeerError::Unreachable { source: CallError::Broken(_), .. })
@@ -123,10 +123,9 @@ impl S3Catalog {
     /// resent once it may have arrived. Use [`Catalog::commit`] to learn whether a commit that
     /// returned an error may still be applied.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, ClientError> {
-        let message = &(&commit.expect, &commit.expect_none, &commit.rows);
+        let message = &CommitCall::from(commit);
         let call = |address: String| async move {
-            let calls = &self.commits;
-            calls.call_with(&address, message, MAX_REQUEST_BYTES, COMMIT_LIMIT).await
+            self.commits.call(&address, message, COMMIT_LIMIT).await
         };
         self.client.call_leader(call, |error| missed_leader(error) && !may_be_applied(error)).await
     }
@@ -149,9 +148,8 @@ impl S3Catalog {
                 continue;
             }
             let address = server.cluster_url;
-            let path = route::VOLUMES;
-            let volumes: HeldVolumes =
-                self.client.peers().fetch(&address, path, LIST_LIMIT).await?;
+            let volumes =
+                self.client.peers().fetch(&address, routes::VOLUMES, LIST_LIMIT).await?.message;
             for config in volumes.volumes.into_iter().filter(|c| c.collection == *collection) {
                 let replica = Replica { address: address.clone(), server: volumes.server, config };
                 held.entry(replica.config.id).or_default().push(replica);
@@ -168,11 +166,10 @@ impl S3Catalog {
         (volume, servers): &VolumeHolders,
         first: Option<NeedleKey>,
     ) -> Result<DescribedNeedles, ClientError> {
-        let first = first.map_or_else(String::new, |key| format!("&first={}", key.as_u64()));
-        let path = format!("/replica/described?volume={volume}{first}");
+        let route = routes::DESCRIBED_NEEDLES.with(&NeedlesQuery { volume: *volume, first });
         let mut last = ClientError::NoMasters;
         for address in servers {
-            match self.client.peers().fetch(address, &path, LIST_LIMIT).await {
+            match self.client.peers().fetch(address, route.clone(), LIST_LIMIT).await {
                 Ok(needles) => return Ok(needles),
                 Err(error) => last = error.into(),
             }
@@ -213,10 +210,10 @@ impl Catalog for S3Catalog {
 
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async move {
-            let changes = since.map(|segment| format!("{}/{segment}", protocol::CHANGES));
             let peers = self.client.peers();
-            let path = changes.as_deref().unwrap_or(protocol::EXPORT);
-            let download = |address: String| async move { peers.download(&address, path).await };
+            let route = &since.map_or(protocol::EXPORT, |segment| protocol::CHANGES.join(segment));
+            let download =
+                |address: String| async move { peers.download(&address, route.clone()).await };
             let body = self.client.call_leader(download, missed_leader).await.map_err(problem)?;
             read_export(body.into_data_stream()).await
         })

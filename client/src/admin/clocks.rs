@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dulse_shared::{
     clock::Clock,
-    net::peer::PeerError,
+    net::{peer::PeerError, routes},
     wire::clock_report::{CLOCK_TOLERANCE, ClockReport},
 };
 use futures_util::future::join_all;
@@ -24,7 +24,7 @@ pub(crate) async fn clock_differences(client: &Client, servers: &[HealthyServer]
 async fn difference(client: &Client, server: &HealthyServer) -> Option<String> {
     let url = &server.url;
     let sent = Duration::from_nanos(Clock::System.wall_ns());
-    let asked = client.peers().fetch(&server.cluster_url, ClockReport::ROUTE, CALL_LIMIT);
+    let asked = client.peers().fetch(&server.cluster_url, routes::CLOCK, CALL_LIMIT);
     let ClockReport { wall_ns, differing_master } = match asked.await {
         Ok(report) => report,
         // The previous release lacks the route, and a server that has just stopped writes nothing.

@@ -251,8 +251,9 @@ pub async fn fetch_with_addresses(client: &Client) -> Result<HealthReport, Clien
         return Ok(status);
     }
     let path = &format!("{TRUSTED_PREFIX}/cluster/health");
-    let ask_privately =
-        async |address: String| client.peers().fetch::<VerbatimReport>(&address, path, LIMIT).await;
+    let ask_privately = async |address: String| {
+        client.peers().fetch_api::<VerbatimReport>(&address, path, LIMIT).await
+    };
     let mut asked: FuturesUnordered<_> =
         client.masters().cluster_addresses().map(ask_privately).collect();
     while let Some(response) = asked.next().await {
@@ -279,7 +280,7 @@ pub async fn fetch_once_started(client: &Client) -> Result<HealthReport, ClientE
 }
 
 pub(crate) async fn ask(client: &Client, address: &str) -> Result<HealthReport, ClientError> {
-    let report: VerbatimReport = client.http().fetch(address, "/cluster/health", LIMIT).await?;
+    let report: VerbatimReport = client.http().fetch_api(address, "/cluster/health", LIMIT).await?;
     Ok(report.0)
 }
 

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use dulse_shared::wire::{ChangeCoding, CodingStatus};
+use dulse_shared::{
+    net::routes,
+    wire::{ChangeCoding, CodingStatus},
+};
 
 use crate::{error::ClientError, files::client::Client};
 
@@ -17,6 +20,6 @@ impl Client {
         &self,
         change: Option<ChangeCoding>,
     ) -> Result<CodingStatus, ClientError> {
-        self.post_to_the_leader(ChangeCoding::ROUTE, &change, LIMIT).await
+        self.post_to_the_leader(routes::CHANGE_CODING, &change, LIMIT).await
     }
 }

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
-    net::peer::PeerError,
+    net::{peer::PeerError, routes},
     wire::{
         ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles,
-        replicas::PROGRESS_ROUTE, route,
+        queries::NeedlesQuery,
     },
 };
 
@@ -45,12 +45,12 @@ struct NeedleCursor {
 impl Client {
     /// Sends an admin operation on replicas, volumes or servers to the leader.
     pub async fn change_copies(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
-        self.post_to_the_leader(route::CHANGE_REPLICAS, change, CHANGE_LIMIT).await
+        self.post_to_the_leader(routes::CHANGE_REPLICAS, change, CHANGE_LIMIT).await
     }
 
     /// Asks for the progress of the operation that `change` has started. Fails if it was cancelled.
     pub async fn progress_of(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
-        self.post_to_the_leader(PROGRESS_ROUTE, change, CHANGE_LIMIT).await
+        self.post_to_the_leader(routes::CHANGE_PROGRESS, change, CHANGE_LIMIT).await
     }
 
     /// Sends a change of the cluster's servers or its replication to the leader.
@@ -58,7 +58,7 @@ impl Client {
         &self,
         change: &ChangeCluster,
     ) -> Result<CopiesChanged, ClientError> {
-        self.post_to_the_leader(ChangeCluster::ROUTE, change, CHANGE_LIMIT).await
+        self.post_to_the_leader(routes::CHANGE_CLUSTER, change, CHANGE_LIMIT).await
     }
 
     /// Compares the replicas of a volume on all live servers. Differences are checked in a second
@@ -110,8 +110,8 @@ impl Client {
         copy: &mut NeedleCursor,
     ) -> Result<bool, ClientError> {
         let Some(first) = copy.next else { return Ok(true) };
-        let path = format!("/replica/needles?volume={volume}&first={}", first.as_u64());
-        let answer = self.peers().fetch::<CopyNeedles>(&copy.cluster_url, &path, LIST_LIMIT).await;
+        let route = routes::REPLICA_NEEDLES.with(&NeedlesQuery { volume, first: Some(first) });
+        let answer = self.peers().fetch(&copy.cluster_url, route, LIST_LIMIT).await;
         match answer {
             Ok(CopyNeedles { needles, next, condition }) => {
                 copy.read.extend(needles);

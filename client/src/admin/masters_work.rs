@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use dulse_shared::{
-    net::{address::ServerAddress, peer::PeerError},
+    net::{address::ServerAddress, peer::PeerError, route::Post, routes},
     wire::{
         ChangeMasters, Code, MasterReport, MasterRole, Masters, RecoveryOutcome, RecoveryReport,
-        StartRecovery, route,
+        StartRecovery,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -30,7 +30,7 @@ impl Client {
         let seeds: Vec<String> = self.masters().cluster_addresses().collect();
         let mut last = ClientError::NoMasters;
         for address in &seeds {
-            match self.peers().fetch::<Masters>(address, route::MASTERS, LIST_LIMIT).await {
+            match self.peers().fetch(address, routes::MASTERS, LIST_LIMIT).await {
                 Ok(answer) => return Ok(answer.masters),
                 Err(PeerError::Unreachable { source, .. }) => {
                     let tried = seeds.join(", ");
@@ -48,7 +48,7 @@ impl Client {
         &self,
         change: &ChangeMasters,
     ) -> Result<Vec<MasterReport>, ClientError> {
-        let answer = self.post_to_the_leader(route::MASTERS, change, CHANGE_LIMIT).await;
+        let answer = self.post_to_the_leader(routes::CHANGE_MASTERS, change, CHANGE_LIMIT).await;
         answer.map(|Masters { masters }| masters)
     }
 
@@ -62,18 +62,20 @@ impl Client {
         &self,
         asked: &StartRecovery,
     ) -> Result<RecoveryOutcome, ClientError> {
-        self.post_to_the_leader(route::RECOVER, asked, RECOVERY_LIMIT).await
+        self.post_to_the_leader(routes::RECOVER, asked, RECOVERY_LIMIT).await
     }
 
     /// Posts to the leader, and retries with backoff while there is none.
     pub async fn post_to_the_leader<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
-        route: &str,
+        route: Post<Q, A>,
         body: &Q,
         limit: Duration,
     ) -> Result<A, ClientError> {
-        let post =
-            |address: String| async move { self.peers().post(&address, route, body, limit).await };
+        let route = &route;
+        let post = |address: String| async move {
+            self.peers().post(&address, route.clone(), body, limit).await
+        };
         self.call_leader(post, missed_leader).await
     }
 

@@ -8,10 +8,14 @@ use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
+    net::{
+        route::{Get, Post},
+        routes,
+    },
     wire::{
         FindingCode, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum,
         awaited_job::{AwaitedJob, JobStatus},
-        route,
+        queries::JobQuery,
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -42,8 +46,11 @@ const UNSERVED: [FindingCode; 5] = [
 
 /// The status of a job on one volume, as its server reports it.
 pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
-    /// The route that starts and polls such jobs.
-    const ROUTE: &'static str;
+    /// The request that starts such jobs.
+    type Start: Serialize + Sync;
+
+    const START: Post<Self::Start, JobReport<Self>>;
+    const REPORT: Get<JobReport<Self>, JobQuery>;
     /// The job's name for display.
     const WORD: &'static str;
     /// The name of the field that indicates success in the JSON output.
@@ -54,7 +61,10 @@ pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
 }
 
 impl VolumeWork for VolumeScrub {
-    const ROUTE: &'static str = route::SCRUB;
+    type Start = StartScrub;
+
+    const START: Post<StartScrub, JobReport<Self>> = routes::START_SCRUB;
+    const REPORT: Get<JobReport<Self>, JobQuery> = routes::SCRUB_REPORT;
     const WORD: &'static str = "scrub";
     const OUTCOME: &'static str = "sound";
 
@@ -64,7 +74,10 @@ impl VolumeWork for VolumeScrub {
 }
 
 impl VolumeWork for VolumeVacuum {
-    const ROUTE: &'static str = route::VACUUM;
+    type Start = StartVacuum;
+
+    const START: Post<StartVacuum, JobReport<Self>> = routes::START_VACUUM;
+    const REPORT: Get<JobReport<Self>, JobQuery> = routes::VACUUM_REPORT;
     const WORD: &'static str = "vacuum";
     const OUTCOME: &'static str = "done";
 
@@ -121,7 +134,7 @@ impl<W: VolumeWork> Work<W> {
     pub(crate) async fn start(
         client: &Client,
         volume: Option<VolumeId>,
-        request: &(impl Serialize + Sync),
+        request: &W::Start,
     ) -> Result<Self, ClientError> {
         let health = fetch_once_started(client).await?.health;
         let (holders, missing) = match volume {
@@ -154,14 +167,10 @@ impl<W: VolumeWork> Work<W> {
         Ok(this)
     }
 
-    async fn ask(
-        &mut self,
-        server: HealthyServer,
-        request: &(impl Serialize + Sync),
-    ) -> Result<(), ClientError> {
+    async fn ask(&mut self, server: HealthyServer, request: &W::Start) -> Result<(), ClientError> {
         let peers = self.client.peers();
         let address = &server.cluster_url;
-        let report: JobReport<W> = peers.post(address, W::ROUTE, request, REPORT_LIMIT).await?;
+        let report: JobReport<W> = peers.post(address, W::START, request, REPORT_LIMIT).await?;
         let jobs = report.volumes.iter().map(VolumeWork::job);
         let awaited = jobs.map(|job| (job.volume, AwaitedJob::of(job)));
         self.servers.push(JobServer {
@@ -236,13 +245,11 @@ impl<W: VolumeWork> Work<W> {
     /// Fetches a server's job reports. Returns only the volumes on which jobs were started, not
     /// volumes created since.
     async fn report_of(&self, server: &JobServer) -> Result<Vec<W>, ClientError> {
-        let path = match self.volume {
-            Some(volume) => format!("{}?volume={volume}", W::ROUTE),
-            None => W::ROUTE.to_owned(),
-        };
+        let route = W::REPORT.with(&JobQuery { volume: self.volume });
         let mut backoff = BACKOFF;
         loop {
-            let report = self.client.peers().fetch(&server.cluster_url, &path, REPORT_LIMIT).await;
+            let report =
+                self.client.peers().fetch(&server.cluster_url, route.clone(), REPORT_LIMIT).await;
             match report.map_err(ClientError::from) {
                 Err(error) if error.is_passing() && backoff.pause().await => {}
                 report => {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use dulse_shared::{
-    net::peer::PeerError,
-    wire::{Inventory, Problem, route},
+    net::{peer::PeerError, routes},
+    wire::{Inventory, Problem},
 };
 
 use crate::{error::ClientError, files::client::Client};
@@ -14,11 +14,10 @@ const CALL_LIMIT: Duration = Duration::from_secs(60);
 impl Client {
     /// Fetches the cluster's settings and volumes. Fails if its feature level is too low for this version.
     pub async fn inventory(&self) -> Result<Inventory, ClientError> {
-        let route = route::INVENTORY;
-        let listed: Inventory = self.post_to_the_leader(route, &(), CALL_LIMIT).await?;
+        let listed = self.post_to_the_leader(routes::INVENTORY, &(), CALL_LIMIT).await?;
         listed.settings.feature_level.require_lowest().map_err(|Problem { code, message }| {
             PeerError::Refused {
-                url: route.to_owned(),
+                url: routes::INVENTORY.to_string(),
                 status: code.status(),
                 code: Some(code),
                 message,

@@ -9,7 +9,7 @@ use std::{
 
 use dulse_shared::{
     id::{Fid, Ts, VolumeId},
-    net::peer::PeerError,
+    net::{peer::PeerError, routes},
     plural::counted,
     wire::{Code, erase::DeleteVersions, listing::ListedNeedle, undelete::Search},
 };
@@ -258,7 +258,7 @@ impl Cleaner<'_> {
         for server in holders_of(self.client, &self.searcher.servers, request.volume).await? {
             let sent = self.client.peers().post(
                 &server.cluster_url,
-                DeleteVersions::ROUTE,
+                routes::DELETE_VERSIONS,
                 request,
                 DELETE_LIMIT,
             );

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dulse_shared::{
     id::VolumeId,
+    net::routes,
     wire::{
         VolumeVacuum,
         erase::{EmptyTrash, TrashEntry},
@@ -149,9 +150,9 @@ async fn empty_trash(client: &Client, surveys: &Surveys, options: &EraseOptions)
         purged += paths.len();
         for paths in paths.chunks(EmptyTrash::MAX_PATHS) {
             let request = EmptyTrash { paths: paths.to_vec() };
-            let purge = client.peers().post::<_, ()>(
+            let purge = client.peers().post(
                 &server.cluster_url,
-                EmptyTrash::ROUTE,
+                routes::EMPTY_TRASH,
                 &request,
                 PURGE_LIMIT,
             );

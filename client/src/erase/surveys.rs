@@ -8,6 +8,7 @@ use std::{
 
 use dulse_shared::{
     id::{Ts, VolumeId},
+    net::routes,
     wire::{
         GenerationId, Inventory,
         erase::{Survey, SurveyRequest, SurveyedReplica, TrashEntry, TrashKind},
@@ -176,11 +177,7 @@ async fn survey(
             server.url
         ));
     }
-    match client
-        .peers()
-        .post(&server.cluster_url, SurveyRequest::ROUTE, &request, SURVEY_LIMIT)
-        .await
-    {
+    match client.peers().post(&server.cluster_url, routes::SURVEY, &request, SURVEY_LIMIT).await {
         Ok(survey) => Ok((server, survey)),
         Err(error) => Err(format!("{} has not responded: {error}", server.url)),
     }

@@ -20,6 +20,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
         public_url::direct_address,
+        routes,
         token::bearer,
     },
     wire::{
@@ -304,7 +305,7 @@ impl Client {
     /// The request is refused while a master or volume server runs an older version or is
     /// unreachable. It is safe to repeat.
     pub async fn finalize_upgrade(&self) -> Result<FinalizedUpgrade, ClientError> {
-        self.post_to_the_leader(FinalizedUpgrade::ROUTE, &(), FINALIZE_LIMIT).await
+        self.post_to_the_leader(routes::FINALIZE_UPGRADE, &(), FINALIZE_LIMIT).await
     }
 
     /// Returns the events that a master recorded after `since_ms`. Pass 0 for all retained events.

@@ -39,7 +39,7 @@ impl Client {
         let response = self.masters().fetch(path, limit).await;
         let path = &format!("{TRUSTED_PREFIX}{path}");
         let fetch =
-            |master: String| async move { Ok(self.peers().fetch(&master, path, limit).await?) };
+            |master: String| async move { Ok(self.peers().fetch_api(&master, path, limit).await?) };
         self.call_if_refused(response, Repeat::Safe, fetch).await
     }
 

@@ -68,7 +68,7 @@ impl Masters {
         loop {
             let mut last_error = ClientError::NoMasters;
             for address in self.addresses() {
-                match self.http.fetch(&address, path, limit).await.map_err(ClientError::from) {
+                match self.http.fetch_api(&address, path, limit).await.map_err(ClientError::from) {
                     Ok(answer) => {
                         self.discover(&address).await;
                         return Ok(answer);
@@ -99,7 +99,7 @@ impl Masters {
         if self.is_complete.swap(true, Ordering::Relaxed) {
             return;
         }
-        let status = self.http.fetch::<Status>(address, "/cluster/status", STATUS_LIMIT).await;
+        let status = self.http.fetch_api::<Status>(address, "/cluster/status", STATUS_LIMIT).await;
         // If discovery fails, fall back to the seeds.
         let peers = status.map(|status| status.peers).unwrap_or_default();
         let mut seen = BTreeSet::new();

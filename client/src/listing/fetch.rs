@@ -9,12 +9,9 @@ use std::{
 
 use dulse_shared::{
     id::{Collection, Fid, VolumeId},
+    net::routes,
     plural::counted,
-    wire::{
-        Code, VolumeSpec,
-        chunk_mark::UploadId,
-        listing::{ListedNeedle, ROUTE},
-    },
+    wire::{Code, VolumeSpec, chunk_mark::UploadId, listing::ListedNeedle, queries::ListingQuery},
 };
 use futures_util::{StreamExt, stream};
 
@@ -249,8 +246,9 @@ impl Fetcher<'_> {
         server: &HealthyServer,
         id: VolumeId,
     ) -> io::Result<Result<Spool, String>> {
-        let path = format!("{ROUTE}?volume={id}&erase={}", self.scope == Scope::ForErase);
-        let mut response = match self.client.peers().download(&server.cluster_url, &path).await {
+        let route = routes::LIST_FILES
+            .with(&ListingQuery { volume: id, erase: self.scope == Scope::ForErase });
+        let mut response = match self.client.peers().download(&server.cluster_url, route).await {
             Ok(body) => JsonLines::new(body),
             Err(error) => return Ok(Err(error.to_string())),
         };

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::{body::Body, http::Request};
 use dulse_shared::{
     id::{Collection, Fid, Ts, VolumeId},
+    net::routes,
     wire::{
         FeatureLevel, VolumeSpec,
         listing::ListedNeedle,
+        queries::SearchQuery,
         undelete::{Search, SearchLine},
     },
 };
@@ -100,7 +101,8 @@ impl<'a> Searcher<'a> {
         is_wanted: Filter<'_>,
     ) -> Result<Findings, ClientError> {
         let mut findings = self.no_findings();
-        self.ask_all(Search::ROUTE, &Search::Since(since), is_wanted, &mut findings).await?;
+        self.ask_all(SearchQuery::default(), &Search::Since(since), is_wanted, &mut findings)
+            .await?;
         findings.end_search(self.volumes.keys().copied());
         Ok(findings)
     }
@@ -111,8 +113,8 @@ impl<'a> Searcher<'a> {
         is_wanted: Filter<'_>,
     ) -> Result<Findings, ClientError> {
         let mut findings = self.no_findings();
-        let route = format!("{}?large=true", Search::ROUTE);
-        self.ask_all(&route, &Search::Since(Ts(0)), is_wanted, &mut findings).await?;
+        self.ask_all(SearchQuery { large: true }, &Search::Since(Ts(0)), is_wanted, &mut findings)
+            .await?;
         findings.end_search(self.volumes.keys().copied());
         Ok(findings)
     }
@@ -142,8 +144,13 @@ impl<'a> Searcher<'a> {
     ) -> Result<(), ClientError> {
         let fids: Vec<Fid> = fids.iter().copied().collect();
         for batch in fids.chunks(Search::MAX_FIDS) {
-            self.ask_all(Search::ROUTE, &Search::Fids(batch.to_vec()), &|_, _| true, findings)
-                .await?;
+            self.ask_all(
+                SearchQuery::default(),
+                &Search::Fids(batch.to_vec()),
+                &|_, _| true,
+                findings,
+            )
+            .await?;
             findings
                 .end_search(BTreeSet::from_iter(batch.iter().map(|fid| fid.volume)).into_iter());
         }
@@ -152,12 +159,11 @@ impl<'a> Searcher<'a> {
 
     async fn ask_all(
         &self,
-        route: &str,
+        query: SearchQuery,
         search: &Search,
         is_wanted: Filter<'_>,
         findings: &mut Findings,
     ) -> Result<(), ClientError> {
-        let request = serde_json::to_vec(search).unwrap_or_default();
         let servers =
             Vec::from_iter((0..self.servers.len()).filter(|it| !findings.silent.contains_key(it)));
         let shared = Mutex::new(&mut *findings);
@@ -171,8 +177,7 @@ impl<'a> Searcher<'a> {
             }
             findings.histories.len()
         };
-        join_all(servers.into_iter().map(|number| self.ask(number, route, request.clone(), add)))
-            .await;
+        join_all(servers.into_iter().map(|number| self.ask(number, query, search, add))).await;
         self.observer.notify(Event::StepEnded);
         if findings.histories.len() > MAX_FIDS {
             let text =
@@ -186,8 +191,8 @@ impl<'a> Searcher<'a> {
     async fn ask(
         &self,
         number: ServerNumber,
-        route: &str,
-        request: Vec<u8>,
+        query: SearchQuery,
+        search: &Search,
         add: &(dyn Fn(ServerNumber, SearchLine) -> usize + Sync),
     ) {
         let server = &self.servers[number];
@@ -195,11 +200,13 @@ impl<'a> Searcher<'a> {
             if !server.is_alive() {
                 return Err("it is not running".to_owned());
             }
-            let request = Request::post(route).body(Body::from(request));
-            let response =
-                self.client.peers().send(&server.cluster_url, request, SILENCE_LIMIT).await;
-            let mut response =
-                JsonLines::new(response.map_err(|error| error.to_string())?.into_body());
+            let route = routes::SEARCH.with(&query);
+            let response = self
+                .client
+                .peers()
+                .post_for_stream(&server.cluster_url, route, search, SILENCE_LIMIT)
+                .await;
+            let mut response = JsonLines::new(response.map_err(|error| error.to_string())?);
             let mut fids = 0;
             while fids <= MAX_FIDS {
                 for line in response.next().await?.parsed() {

@@ -7,10 +7,8 @@ use std::{
 
 use dulse_shared::{
     id::{Ts, VolumeId},
-    wire::{
-        Code,
-        undelete::{DiskSpace, Undelete},
-    },
+    net::routes,
+    wire::{Code, undelete::Undelete},
 };
 use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
 use parking_lot::Mutex;
@@ -112,7 +110,7 @@ impl<'a> Writer<'a> {
         let peers = self.searcher.client.peers();
         let measure = |server: ServerNumber| async move {
             let address = &self.searcher.servers[server].cluster_url;
-            (server, peers.fetch::<Vec<DiskSpace>>(address, DiskSpace::ROUTE, MEASURE_LIMIT).await)
+            (server, peers.fetch(address, routes::DISK_SPACE, MEASURE_LIMIT).await)
         };
         // After a failure, what is left of the last measurement holds.
         for (server, disks) in join_all(servers.into_iter().map(measure)).await {
@@ -157,7 +155,7 @@ impl<'a> Writer<'a> {
                     .searcher
                     .client
                     .peers()
-                    .post(address, Undelete::ROUTE, &request, limit)
+                    .post(address, routes::UNDELETE, &request, limit)
                     .await
                     .map_err(ClientError::from)
                 {

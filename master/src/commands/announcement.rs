@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dulse_master_core::cluster::Cluster;
 use dulse_shared::{
-    net::{address::ServerAddress, peer::PeerClient},
+    net::{address::ServerAddress, peer::PeerClient, route::Post},
     wire::{
         Code, EventKind, Problem, bounded_sentence,
         status::{CommandReport, LineDelivery, command_event},
@@ -16,8 +16,8 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-/// The cluster-port route to which a master posts an event's text for another master to record.
-pub(crate) const ROUTE: &str = "/admin/announcement";
+/// The route to which a master posts an event's text for another master to record.
+pub(crate) const ROUTE: Post<String, ()> = Post::new("/admin/announcement");
 /// The timeout for announcing to another master, and so the most that an unreachable master delays
 /// a command.
 const MASTER_LIMIT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(crate) async fn announce(cluster: &Cluster, peers: &PeerClient, text: &str) 
     let text = &record(cluster, text);
     let others = cluster.log.other_masters().filter_map(|it| it.address.parse().ok());
     let calls = others.map(|master: ServerAddress| async move {
-        let sent = peers.post::<_, ()>(&master.cluster(), ROUTE, text, MASTER_LIMIT).await;
+        let sent = peers.post(&master.cluster(), ROUTE, text, MASTER_LIMIT).await;
         // A master that is down has its own finding, and an older one has no such route.
         if let Err(error) = sent {
             tracing::debug!("cannot announce a command to master {}: {error}", master.public());

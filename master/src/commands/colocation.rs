@@ -16,7 +16,12 @@ use dulse_master_core::{
 };
 use dulse_shared::{
     id::ServerId,
-    net::{address::ServerAddress, peer::PeerClient, public_url::host_of},
+    net::{
+        address::ServerAddress,
+        peer::PeerClient,
+        public_url::host_of,
+        route::{Get, Post},
+    },
     wire::{
         ChangeMasters, Code, FindingCode, MasterReport, MasterRole, Problem,
         status::QUORUM_MASTER_SILENCE_MS,
@@ -24,11 +29,10 @@ use dulse_shared::{
 };
 use futures_util::future::join_all;
 
-/// The `GET` route on a master's cluster port that returns its [`Colocations`].
-pub(crate) const COLOCATIONS: &str = "/admin/colocations";
+pub(crate) const COLOCATIONS: Get<Colocations> = Get::new("/admin/colocations");
 /// The route on the leader's cluster port to which a process posts a master's address, for
 /// permission to move that master to another disk.
-pub const MOVE_MASTER: &str = "/leader/move-master";
+pub const MOVE_MASTER: Post<String, ()> = Post::new("/leader/move-master");
 /// The timeout of a colocation or move request. The master responds from memory, or after a
 /// transfer of leadership.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(2);
@@ -104,8 +108,7 @@ async fn find(
     let url = cluster.read(|_, topology| topology.name_of(server));
     let others = cluster.log.other_masters();
     let ask = async |master: ServerAddress| {
-        let response =
-            peers.fetch::<Colocations>(&master.cluster(), COLOCATIONS, REQUEST_LIMIT).await;
+        let response = peers.fetch(&master.cluster(), COLOCATIONS, REQUEST_LIMIT).await;
         (master, response)
     };
     let mut found = Ok(Colocation::Separate);

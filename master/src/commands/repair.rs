@@ -19,10 +19,10 @@ use dulse_master_core::{
 use dulse_master_raft::cluster_state::{ClusterState, Command, NextEpoch, Outcome, VolumeChange};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     wire::{
-        Code, Configure, CopyReport, Discard, Epoch, LEASE, Member, Problem, VolumeConfig,
-        VolumeState, route,
+        Code, Discard, Epoch, LEASE, Member, Problem, VolumeConfig, VolumeState,
+        replicas::{ConfigureReplicas, ReplicaStatus},
     },
 };
 
@@ -109,8 +109,8 @@ async fn discard_others(
         let discard = Discard { cluster: own, volume: id, epoch: Epoch(epoch.0 + 1) };
         for (_, address) in &others {
             let response =
-                peers.post(address, route::DISCARD_REPLICA, &discard, DISCARD_LIMIT).await;
-            if let Err::<(), _>(error) = response {
+                peers.post(address, routes::DISCARD_REPLICA, &discard, DISCARD_LIMIT).await;
+            if let Err(error) = response {
                 obstacle = format!(
                     "the replica on {address} could not be discarded ({error}); stop that server, \
                      then try again"
@@ -152,13 +152,16 @@ async fn has_replica(
         let config = state.volume(id)?.clone();
         let servers = neighbours(&config, topology).collect();
         let address = topology.server(server)?.cluster_url.clone();
-        Some((address, Configure { cluster: own, servers, volumes: vec![config] }))
+        let (marks, staging) = Default::default();
+        Some((
+            address,
+            ConfigureReplicas { cluster: own, servers, volumes: vec![config], marks, staging },
+        ))
     });
     let Some((address, request)) = request else { return false };
     let epoch = request.volumes.first().map(|config| config.epoch);
-    let reports: Result<Vec<CopyReport>, _> =
-        peers.post(&address, route::CONFIGURE_REPLICA, &request, DISCARD_LIMIT).await;
-    let is_there = |replica: &CopyReport| replica.id == id && Some(replica.log.epoch) == epoch;
+    let reports = peers.post(&address, routes::CONFIGURE_REPLICA, &request, DISCARD_LIMIT).await;
+    let is_there = |replica: &ReplicaStatus| replica.id == id && Some(replica.log.epoch) == epoch;
     reports.is_ok_and(|reports| reports.iter().any(is_there))
 }
 

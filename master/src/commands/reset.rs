@@ -24,11 +24,10 @@ use dulse_master_raft::cluster_state::{
 };
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    net::peer::PeerClient,
+    net::{peer::PeerClient, route::Post, routes},
     wire::{
         Code, Epoch, GenerationId, LEASE, Member, Problem, VolumeConfig,
-        replicas::{ChosenReplica, NamedReplica, ReplicaStatus},
-        route,
+        replicas::{ChosenReplica, NamedReplica},
     },
 };
 use futures_util::future::join_all;
@@ -113,7 +112,7 @@ impl ResetChoice {
         peers: &PeerClient,
         config: &VolumeConfig,
     ) -> bool {
-        let log = self.send::<ChosenReplica>(cluster, peers, NamedReplica::CHOOSE_ROUTE).await;
+        let log = self.send(cluster, peers, routes::CHOOSE_REPLICA).await;
         log.is_ok_and(|log| require_shards(cluster, config, self, log.base).is_err())
     }
 
@@ -121,7 +120,7 @@ impl ResetChoice {
         &self,
         cluster: &Cluster,
         peers: &PeerClient,
-        route: &str,
+        route: Post<NamedReplica, A>,
     ) -> Result<A, Problem> {
         let Self { volume, name, .. } = self;
         let request = NamedReplica {
@@ -208,7 +207,7 @@ pub(super) async fn discard(
         }
         Ok(ResetChoice::of(id, chosen))
     })?;
-    choice.send::<()>(cluster, peers, NamedReplica::TRASH_ROUTE).await?;
+    choice.send(cluster, peers, routes::TRASH_REPLICA).await?;
     tracing::warn!("discarded the replica of volume {id} on {name} at an operator's request");
     Ok(format!(
         "discarded the replica of volume {id} on {name}; its files stay in the trash for one day"
@@ -283,7 +282,7 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &ResetChoice) -> R
     if choice.is_second_copy {
         require_all_holders(cluster, &config)?;
     }
-    let chosen: ChosenReplica = choice.send(cluster, peers, NamedReplica::CHOOSE_ROUTE).await?;
+    let chosen: ChosenReplica = choice.send(cluster, peers, routes::CHOOSE_REPLICA).await?;
     require_shards(cluster, &config, choice, chosen.base)?;
     if choice.set_aside.is_some() && chosen.position.tip.epoch == Epoch::default() {
         set_others_aside(cluster, peers, &config, choice).await?;
@@ -338,7 +337,7 @@ async fn set_others_aside(
         found.iter().map(|replica| ResetChoice::of(config.id, replica)).collect()
     });
     for other in others {
-        other.send::<()>(cluster, peers, NamedReplica::SET_ASIDE_ROUTE).await?;
+        other.send(cluster, peers, routes::SET_ASIDE_REPLICA).await?;
     }
     Ok(())
 }
@@ -384,12 +383,7 @@ async fn fence(cluster: &Cluster, peers: &PeerClient, volumes: &[VolumeId]) -> R
         configure_requests(state, topology, marks, id, volumes)
     });
     let sent = requests.values().map(|(address, request)| {
-        peers.post::<_, Vec<ReplicaStatus>>(
-            address,
-            route::CONFIGURE_REPLICA,
-            request,
-            CONFIGURE_LIMIT,
-        )
+        peers.post(address, routes::CONFIGURE_REPLICA, request, CONFIGURE_LIMIT)
     });
     for error in join_all(sent).await.into_iter().filter_map(Result::err) {
         tracing::warn!("cannot send a volume's new configuration, will retry: {error}");

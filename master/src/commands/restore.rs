@@ -9,9 +9,9 @@ use dulse_master_core::{
 };
 use dulse_shared::{
     id::VolumeId,
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     shell::ShellCommand,
-    wire::{Code, Condition, Problem, RestoreVolume, replicas::NamedReplica},
+    wire::{Code, Condition, Problem, RestoreVolume},
 };
 
 use super::reset::ResetChoice;
@@ -41,7 +41,7 @@ pub(crate) async fn set_aside_unused_replicas(
         }
     }
     for (choice, _) in &unused {
-        choice.send::<()>(cluster, peers, NamedReplica::SET_ASIDE_ROUTE).await?;
+        choice.send(cluster, peers, routes::SET_ASIDE_REPLICA).await?;
     }
     let began = cluster.clock.boot();
     while let Some(name) = leaving_replica(cluster, id) {

@@ -11,7 +11,10 @@ use dulse_master_core::{
     cluster::forward::at_leader,
     http::{cluster::JsonBody, params::bad_request, render::JsonReply, state::HttpState},
 };
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    net::route::Post,
+    wire::{Code, Problem},
+};
 
 use super::admin_auth::{AdminCredential, unsigned};
 use crate::commands::{
@@ -20,7 +23,7 @@ use crate::commands::{
 };
 
 /// The route on the leader's cluster port to which followers forward actions.
-pub(super) const LEADER_ROUTE: &str = "/leader/action";
+pub(super) const LEADER_ROUTE: Post<ActionRequest, ActionOutcome> = Post::new("/leader/action");
 /// The maximum size of an action's request body: enough for the ticket of a scrub of 150,000
 /// replicas.
 pub(super) const MAX_ACTION_BYTES: usize = 2 << 20;
@@ -46,7 +49,7 @@ pub(super) async fn act(
     let outcome = if !request.action.concerns_cluster() {
         here().await?
     } else if is_signed_in {
-        at_leader(cluster, &state.peers, LEADER_ROUTE, || &request, LIMIT, here).await?
+        at_leader(cluster, &state.peers, LEADER_ROUTE, &request, LIMIT, here).await?
     } else {
         return Err(unsigned());
     };

@@ -4,7 +4,7 @@
 //! server's next heartbeat. In between, it is an ordinary lost volume, so an interrupted restore
 //! can simply be repeated.
 
-use axum::{Json, Router, extract::State, routing::post};
+use axum::{Json, Router, extract::State};
 use dulse_master_core::{
     cluster::{Cluster, rollback::unknown_volumes},
     health::{backups, file_systems, mirrors},
@@ -20,9 +20,10 @@ use dulse_master_raft::cluster_state::{
 };
 use dulse_shared::{
     id::VolumeId,
+    net::{route::TypedRouter, routes},
     wire::{
         ClusterIntent, ClusterSettings, Code, Inventory, NextIds, Problem, RestoreTarget,
-        RestoreVolume, RestoredSetting, route,
+        RestoreVolume, RestoredSetting,
         status::{BackupReport, DestinationReport, FileSystem, SharedFileSystem},
     },
 };
@@ -31,14 +32,14 @@ use crate::commands::restore::set_aside_unused_replicas;
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
-        .route(BackupReport::ROUTE, post(report_backup))
-        .route(FileSystem::ROUTE, post(find_file_system))
-        .route(route::INTENT, post(intent))
-        .route(route::INVENTORY, post(inventory))
-        .route(route::MIRROR, post(report_mirror))
-        .route(route::RESERVE_IDS, post(reserve_ids))
-        .route(route::RESTORE_SETTINGS, post(restore_settings))
-        .route(route::RESTORE_VOLUME, post(restore_volume))
+        .post(routes::BACKUP_REPORT, report_backup)
+        .post(routes::BACKUP_FILE_SYSTEM, find_file_system)
+        .post(routes::INTENT, intent)
+        .post(routes::INVENTORY, inventory)
+        .post(routes::MIRROR, report_mirror)
+        .post(routes::RESERVE_IDS, reserve_ids)
+        .post(routes::RESTORE_SETTINGS, restore_settings)
+        .post(routes::RESTORE_VOLUME, restore_volume)
 }
 
 async fn inventory(State(http): State<HttpState>) -> JsonReply<Inventory> {

@@ -14,7 +14,8 @@ use dulse_master_core::{
 };
 use dulse_shared::{
     id::Collection,
-    wire::{ChangeCopies, CopiesChanged, Problem, route},
+    net::routes,
+    wire::{ChangeCopies, CopiesChanged, Problem},
 };
 use serde_json::json;
 
@@ -39,9 +40,8 @@ pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> 
     let cluster = &state.cluster;
     let peers = &state.peers;
     let here = || dispatch::change(cluster, peers, &asked);
-    let call = || asked.clone();
     let done: CopiesChanged =
-        at_leader(cluster, peers, route::CHANGE_REPLICAS, call, LIMIT, here).await?;
+        at_leader(cluster, peers, routes::CHANGE_REPLICAS, &asked, LIMIT, here).await?;
     params.reply(&done)
 }
 

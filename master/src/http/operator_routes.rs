@@ -3,7 +3,6 @@
 use axum::{
     Json, Router,
     extract::{DefaultBodyLimit, State},
-    routing::{get, post},
 };
 use dulse_master_core::{
     cluster::{boards::Colocations, upgrade},
@@ -14,12 +13,13 @@ use dulse_master_core::{
         state::{HandlerContext, HttpState},
     },
 };
-use dulse_shared::wire::{
-    ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
-    FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery,
-    replicas::PROGRESS_ROUTE,
-    route,
-    status::{CommandReport, LineDelivery},
+use dulse_shared::{
+    net::{route::TypedRouter, routes},
+    wire::{
+        ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
+        FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery,
+        status::{CommandReport, LineDelivery},
+    },
 };
 
 use super::actions::{self, MAX_ACTION_BYTES};
@@ -37,28 +37,24 @@ use crate::{
 const MAX_REPORT_BYTES: usize = 1 << 20;
 
 pub fn operator_routes() -> Router<HttpState> {
+    let actions = Router::new().post(actions::LEADER_ROUTE, actions::act_as_leader);
+    let reports = Router::new().post(routes::COMMAND_REPORT, report_command);
     Router::new()
-        .route(route::MASTERS, post(change_masters))
-        .route(MOVE_MASTER, post(move_master))
-        .route(COLOCATIONS, get(colocations))
-        .route(route::RECOVER, post(recover))
-        .route(route::CHANGE_REPLICAS, post(change_replicas))
-        .route(PROGRESS_ROUTE, post(progress))
-        .route(ChangeCluster::ROUTE, post(change_cluster))
-        .route(ChangeCoding::ROUTE, post(change_coding))
-        .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
-        .route(announcement::ROUTE, post(receive_announcement))
+        .post(routes::CHANGE_MASTERS, change_masters)
+        .post(MOVE_MASTER, move_master)
+        .get(COLOCATIONS, colocations)
+        .post(routes::RECOVER, recover)
+        .post(routes::CHANGE_REPLICAS, change_replicas)
+        .post(routes::CHANGE_PROGRESS, progress)
+        .post(routes::CHANGE_CLUSTER, change_cluster)
+        .post(routes::CHANGE_CODING, change_coding)
+        .post(routes::FINALIZE_UPGRADE, finalize_upgrade)
+        .post(announcement::ROUTE, receive_announcement)
         .merge(super::backup::routes())
         .merge(super::restart::cluster_routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
-        .route(
-            actions::LEADER_ROUTE,
-            post(actions::act_as_leader).layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)),
-        )
-        .route(
-            CommandReport::ROUTE,
-            post(report_command).layer(DefaultBodyLimit::max(MAX_REPORT_BYTES)),
-        )
+        .merge(actions.layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)))
+        .merge(reports.layer(DefaultBodyLimit::max(MAX_REPORT_BYTES)))
 }
 
 async fn receive_announcement(

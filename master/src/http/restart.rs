@@ -1,6 +1,6 @@
 //! The routes that pace a rolling restart: `/cluster/safe-to-stop`, and two on the cluster port.
 
-use axum::{Json, Router, extract::State, routing::post};
+use axum::{Json, Router, extract::State};
 use dulse_master_core::{
     health::restart,
     http::{
@@ -11,14 +11,15 @@ use dulse_master_core::{
 };
 use dulse_shared::{
     id::VolumeId,
-    wire::{Code, Member, PREPARE_STOP_ROUTE, Problem, SYNCING_VOLUMES_ROUTE},
+    net::{route::TypedRouter, routes},
+    wire::{Code, Member, Problem},
 };
 use serde_json::{Value, json};
 
 pub(super) fn cluster_routes() -> Router<HttpState> {
     Router::new()
-        .route(PREPARE_STOP_ROUTE, post(prepare_stop))
-        .route(SYNCING_VOLUMES_ROUTE, post(syncing_volumes))
+        .post(routes::PREPARE_STOP, prepare_stop)
+        .post(routes::SYNCING_VOLUMES, syncing_volumes)
 }
 
 /// Reports whether a server can be stopped now, and fails if it is too early. A cluster configured

@@ -38,6 +38,7 @@ use dulse_shared::{
         heartbeat::{HeartbeatReply, HeartbeatRequest, Refusal, ServerFacts},
         metrics::Metrics,
         peer::PeerClient,
+        routes,
         tasks::Tasks,
         token::TokenKeys,
     },
@@ -208,7 +209,10 @@ impl Rig {
         let state = Arc::new(HandlerContext {
             s3_only: false,
             cluster: cluster.clone(),
-            assignments: CallClient::new(PeerClient::new(None), "/unused"),
+            assignments: CallClient::new(
+                PeerClient::new(None),
+                dulse_master_core::assign::forward::ASSIGN,
+            ),
             assigner,
             assessor: Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone())),
             relay: Relay::new(None, std::env::temp_dir(), Default::default()),
@@ -261,7 +265,7 @@ impl Rig {
         let incarnation = heartbeat.incarnation;
         *self.fake.identity.lock() = Some(ServerIdentity { server, incarnation });
         let body = HeartbeatRequest { report: heartbeat.clone(), facts: ServerFacts::default() };
-        let request = Request::post(dulse_shared::net::heartbeat::ROUTE)
+        let request = Request::post(routes::HEARTBEAT.target())
             .header("content-type", "application/json")
             .header("dulse-feature-level", FeatureLevel::HIGHEST.0)
             .body(Body::from(serde_json::to_vec(&body).unwrap()));
@@ -1257,7 +1261,7 @@ async fn a_heartbeat_names_one_file_system_per_directory_or_none() {
     for (seq, (file_systems, expected)) in (1..).zip(cases) {
         let report = Heartbeat { dirs: vec![dir(1, 0); 2], ..rig.heartbeat(seq, 1) };
         let facts = ServerFacts { file_systems, ..ServerFacts::default() };
-        let request = Request::post(dulse_shared::net::heartbeat::ROUTE)
+        let request = Request::post(routes::HEARTBEAT.target())
             .header("content-type", "application/json")
             .header("dulse-feature-level", FeatureLevel::HIGHEST.0)
             .body(Body::from(serde_json::to_vec(&HeartbeatRequest { report, facts }).unwrap()));

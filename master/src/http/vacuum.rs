@@ -13,11 +13,11 @@ use dulse_master_core::http::{
     status::dir_status,
 };
 use dulse_shared::{
-    net::peer::PeerError,
+    net::{peer::PeerError, routes},
     wire::{
         Code, Problem, StartVacuum, VacuumReport,
         awaited_job::{AwaitedJob, JobStatus},
-        route,
+        queries::JobQuery,
     },
 };
 use futures_util::future::join_all;
@@ -71,14 +71,14 @@ async fn vacuum_server(
     request: StartVacuum,
 ) -> Result<(), String> {
     let refused = |error: PeerError| format!("did not confirm completion: {error}");
-    let started = state.peers.post(cluster_url, route::VACUUM, &request, REPORT_LIMIT).await;
+    let started = state.peers.post(cluster_url, routes::START_VACUUM, &request, REPORT_LIMIT).await;
     let started: VacuumReport = started.map_err(refused)?;
     for vacuum in started.volumes {
         let volume = vacuum.job.volume;
         let awaited = AwaitedJob::of(&vacuum.job);
-        let path = format!("{}?volume={volume}", route::VACUUM);
+        let route = routes::VACUUM_REPORT.with(&JobQuery { volume: Some(volume) });
         loop {
-            let report = state.peers.fetch(cluster_url, &path, REPORT_LIMIT).await;
+            let report = state.peers.fetch(cluster_url, route.clone(), REPORT_LIMIT).await;
             let report: VacuumReport = report.map_err(refused)?;
             let polled = report.volumes.iter().find(|of| of.job.volume == volume);
             match polled.map_or(JobStatus::Lost, |of| awaited.status(&of.job)) {

@@ -25,10 +25,11 @@ use dulse_shared::{
         address::ServerAddress,
         feature_level::fetch_levels,
         peer::{PeerClient, PeerError},
+        routes,
     },
     wire::{
         AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveryOutcome, RecoveryReport,
-        ServerLevels, StartRecovery, Timeline, VolumeConfig, WithSettings, route,
+        ServerLevels, StartRecovery, Timeline, VolumeConfig, WithSettings,
     },
 };
 use futures_util::future::{try_join, try_join_all};
@@ -184,7 +185,7 @@ async fn held_by(
     let address = parsed
         .map_err(|error| Problem::new(Code::BadRequest, format!("invalid --from: {error}")))?;
     let address = address.cluster();
-    let held = peers.fetch(&address, route::VOLUMES, HELD_LIMIT);
+    let held = peers.fetch(&address, routes::VOLUMES, HELD_LIMIT);
     try_join(held, fetch_levels(peers, &address)).await.map_err(|error: PeerError| {
         let message = format!(
             "nothing was recovered: cannot list the volumes of server {given}: {error}. Start it, \

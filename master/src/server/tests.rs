@@ -7,10 +7,11 @@ use dulse_master_raft::config::{MasterConfig, MasterOptions};
 use dulse_shared::{
     clock::Clock,
     net::{
-        heartbeat::{HeartbeatReply, HeartbeatRequest, ROUTE, ServerFacts},
+        heartbeat::{HeartbeatReply, HeartbeatRequest, ServerFacts},
         listening::Listening,
         metrics::Metrics,
         peer::PeerClient,
+        routes::HEARTBEAT,
         tasks::Tasks,
     },
     wire::{Code, Condition, ForeignVolume, Heartbeat, HeartbeatAnswer, ProblemBody, VolumeReport},
@@ -61,7 +62,7 @@ impl Running {
 
     async fn fetch(&self, path: &str) -> Value {
         let address = self.master.public_address().to_string();
-        self.peers.fetch(&address, path, Duration::from_secs(5)).await.unwrap()
+        self.peers.fetch_api(&address, path, Duration::from_secs(5)).await.unwrap()
     }
 
     async fn beat(&self, heartbeat: &Heartbeat) -> HeartbeatAnswer {
@@ -69,7 +70,7 @@ impl Running {
         let limit = Duration::from_secs(5);
         let request = HeartbeatRequest { report: heartbeat.clone(), facts: ServerFacts::default() };
         let reply: HeartbeatReply =
-            self.peers.post(&address, ROUTE, &request, limit).await.unwrap();
+            self.peers.post(&address, HEARTBEAT, &request, limit).await.unwrap();
         reply.unwrap().answer
     }
 }

@@ -20,10 +20,6 @@ use crate::{
     },
 };
 
-/// The heartbeat route: `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and
-/// returns a [`HeartbeatReply`].
-pub const ROUTE: &str = "/v2/heartbeat";
-
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct HeartbeatRequest {
     pub report: Heartbeat,

@@ -40,6 +40,8 @@ pub mod query;
 pub mod range;
 pub mod refusals;
 pub mod reply;
+pub mod route;
+pub mod routes;
 mod secure_transport;
 pub mod server;
 pub mod server_verifier;

@@ -34,7 +34,12 @@ pub use self::{
     resolution::Resolution,
 };
 pub use super::cluster_trust::Distrust;
-use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
+use super::{
+    cluster_identity::ClusterIdentity,
+    cluster_trust::causes,
+    public_tls::Authorities,
+    route::{Get, Post, Stream},
+};
 use crate::wire::{FeatureLevel, ProblemBody, bounded_sentence};
 
 /// The request header with the highest feature level that the caller supports.
@@ -80,8 +85,18 @@ impl PeerClient {
         format!("{}://{address}{path}", self.scheme)
     }
 
-    /// Sends `GET {path}` to the peer at `address`, and parses the JSON response.
+    /// Calls `route` on the peer at `address`.
     pub async fn fetch<A: DeserializeOwned>(
+        &self,
+        address: &str,
+        route: Get<A>,
+        limit: Duration,
+    ) -> Result<A, PeerError> {
+        self.fetch_api(address, route.target(), limit).await
+    }
+
+    /// Like [`Self::fetch`], for a path of the public HTTP API, whose types OpenAPI describes.
+    pub async fn fetch_api<A: DeserializeOwned>(
         &self,
         address: &str,
         path: &str,
@@ -90,30 +105,42 @@ impl PeerClient {
         self.call(address, Request::get(path).body(Body::empty()), limit).await
     }
 
-    /// Sends `POST {path}` with a JSON body to the peer at `address`, and parses the JSON response.
+    /// Calls `route` on the peer at `address`.
     pub async fn post<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         address: &str,
-        path: &str,
+        route: Post<Q, A>,
         body: &Q,
         limit: Duration,
     ) -> Result<A, PeerError> {
-        // Wire types contain only strings, numbers and lists, so serialization cannot fail.
-        let body = serde_json::to_vec(body).unwrap_or_default();
-        let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
-        self.call(address, request.body(body.into()), limit).await
+        self.call(address, json_post(route.target(), body), limit).await
     }
 
-    /// Sends `POST {path}` with a streaming body and no timeout. Returns when the peer responds or
-    /// the connection fails.
-    pub async fn stream(&self, address: &str, path: &str, body: Body) -> Result<(), PeerError> {
-        self.send(address, Request::post(path).body(body), Duration::MAX).await.map(drop)
+    /// Like [`Self::post`], but streams the response. `limit` applies until its headers arrive.
+    pub async fn post_for_stream<Q: Serialize + Sync>(
+        &self,
+        address: &str,
+        route: Post<Q, Stream>,
+        body: &Q,
+        limit: Duration,
+    ) -> Result<Body, PeerError> {
+        self.send(address, json_post(route.target(), body), limit).await.map(Response::into_body)
     }
 
-    /// Sends `GET {path}`, and returns the streaming response body. Only the response headers have
-    /// a timeout.
-    pub async fn download(&self, address: &str, path: &str) -> Result<Body, PeerError> {
-        let request = Request::get(path).body(Body::empty());
+    /// Posts a streaming body. Returns when the peer responds, the connection fails or `limit` ends.
+    pub async fn stream<A>(
+        &self,
+        address: &str,
+        route: Post<Stream, A>,
+        body: Body,
+        limit: Duration,
+    ) -> Result<Response<Body>, PeerError> {
+        self.send(address, Request::post(route.target()).body(body), limit).await
+    }
+
+    /// Like [`Self::fetch`], but streams the response. Only its headers have a timeout.
+    pub async fn download(&self, address: &str, route: Get<Stream>) -> Result<Body, PeerError> {
+        let request = Request::get(route.target()).body(Body::empty());
         self.send(address, request, HEAD_LIMIT).await.map(Response::into_body)
     }
 
@@ -223,6 +250,12 @@ impl PeerClient {
             None => unreachable(address, CallError::Broken(innermost(error))),
         }
     }
+}
+
+fn json_post(target: &str, body: &impl Serialize) -> http::Result<Request<Body>> {
+    // Wire types contain only strings, numbers and lists, so serialization cannot fail.
+    let body = serde_json::to_vec(body).unwrap_or_default();
+    Request::post(target).header(header::CONTENT_TYPE, "application/json").body(body.into())
 }
 
 /// Whether a response is one that a server gives to a request for another: it lacks the volume, has

@@ -7,14 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The largest difference at which two clocks still agree.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
-/// The response to `GET` on [`Self::ROUTE`] of a volume server's cluster port.
+/// What a volume server reports about its clock.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ClockReport {
     pub wall_ns: u64,
     /// A master whose clock does not agree with this server's.
     pub differing_master: Option<String>,
-}
-
-impl ClockReport {
-    pub const ROUTE: &str = "/admin/clock";
 }

@@ -37,8 +37,3 @@ pub enum ChangeCluster {
         may_lose: bool,
     },
 }
-
-impl ChangeCluster {
-    /// The route for this request: `POST` on the leader's cluster port.
-    pub const ROUTE: &str = "/admin/cluster";
-}

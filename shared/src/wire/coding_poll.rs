@@ -7,24 +7,17 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::wire::{CodingPoll, CodingReport};
-use serde::Deserialize;
+use crate::wire::CodingReport;
+use serde::{Deserialize, Serialize};
 
-/// The query of [`CodingPoll::ROUTE`].
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+/// The query of a poll.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct PollQuery {
     /// The [`digest`] of the report that the master has from this server.
     pub known: Option<u64>,
 }
 
 impl PollQuery {
-    pub fn path(self) -> String {
-        match self.known {
-            Some(known) => format!("{}?known={known}", CodingPoll::ROUTE),
-            None => CodingPoll::ROUTE.to_owned(),
-        }
-    }
-
     /// The response to this poll: `report`, unless the master has it.
     pub fn respond(self, report: CodingReport) -> Option<CodingReport> {
         self.known.is_none_or(|known| known != digest(&report)).then_some(report)

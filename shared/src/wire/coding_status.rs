@@ -17,12 +17,6 @@ pub enum ChangeCoding {
     Decode { volume: VolumeId },
 }
 
-impl ChangeCoding {
-    /// The route for this request: `POST` on the leader's cluster port. Returns the
-    /// [`CodingStatus`]. A `null` body changes nothing.
-    pub const ROUTE: &str = "/admin/coding";
-}
-
 /// The cluster's erasure coding status: the response to `GET /cluster/erasure-coding` on a master's
 /// public port.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -18,11 +18,6 @@ pub struct CodingPoll {
     pub with_replicas: bool,
 }
 
-impl CodingPoll {
-    /// The route for this request: `POST` on a volume server's cluster port.
-    pub const ROUTE: &str = "/coding/poll";
-}
-
 /// The shards, replicas and coding jobs of one volume server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CodingReport {
@@ -118,11 +113,6 @@ pub struct CodingOrder {
     pub task: CodingTask,
 }
 
-impl CodingOrder {
-    /// The route for this request: `POST` on a volume server's cluster port.
-    pub const ROUTE: &str = "/coding/order";
-}
-
 /// An erasure coding task that is running or has ended recently.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct CodingJob {
@@ -146,9 +136,4 @@ pub struct DiscardShards {
     pub cluster: ClusterId,
     /// The shards to discard, each with the volume's epoch in which it was found to be unneeded.
     pub shards: Vec<(ShardId, Epoch)>,
-}
-
-impl DiscardShards {
-    /// The route for this request: `POST` on a volume server's cluster port.
-    pub const ROUTE: &str = "/coding/discard";
 }

@@ -17,10 +17,6 @@ pub struct SurveyRequest {
     pub cutoffs: BTreeMap<VolumeId, Ts>,
 }
 
-impl SurveyRequest {
-    pub const ROUTE: &str = "/admin/erase/survey";
-}
-
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Survey {
     pub replicas: Vec<SurveyedReplica>,
@@ -74,7 +70,6 @@ pub struct EmptyTrash {
 }
 
 impl EmptyTrash {
-    pub const ROUTE: &str = "/admin/erase/trash";
     /// The maximum number of paths in one request.
     pub const MAX_PATHS: usize = 400;
 }
@@ -89,7 +84,6 @@ pub struct DeleteVersions {
 }
 
 impl DeleteVersions {
-    pub const ROUTE: &str = "/admin/erase/versions";
     /// The maximum number of versions in one request.
     pub const MAX_VERSIONS: usize = 1_024;
 }

@@ -127,11 +127,6 @@ pub struct ServerLevels {
     pub supported: FeatureLevel,
 }
 
-impl ServerLevels {
-    /// The route that returns a server's levels: `GET` on any cluster port.
-    pub const ROUTE: &str = "/feature-level";
-}
-
 /// The result of finalizing an upgrade.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FinalizedUpgrade {
@@ -139,9 +134,4 @@ pub struct FinalizedUpgrade {
     pub previous_level: FeatureLevel,
     /// The cluster's feature level now.
     pub feature_level: FeatureLevel,
-}
-
-impl FinalizedUpgrade {
-    /// The route that finalizes an upgrade: `POST` on the leader's cluster port.
-    pub const ROUTE: &str = "/admin/finalize-upgrade";
 }

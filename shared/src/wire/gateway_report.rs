@@ -51,11 +51,6 @@ pub struct GatewayReport {
     pub logged: Vec<u64>,
 }
 
-impl GatewayReport {
-    /// The route for this report: `POST` on a master's cluster port. Returns [`GatewayOrders`].
-    pub const ROUTE: &str = "/s3-gateways";
-}
-
 /// The number of buckets and objects in S3. It is shown without authentication, so it names no
 /// bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

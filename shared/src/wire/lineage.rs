@@ -185,10 +185,6 @@ pub enum LineageReply {
 }
 
 impl LineageOffer {
-    /// The route for this request: `POST` on a volume server's cluster port, from feature level 3
-    /// on.
-    pub const ROUTE: &str = "/admin/lineage";
-
     /// Creates an offer that replaces no conflicting lineage.
     pub fn new(cluster: ClusterId, server: ServerId, lineage: Lineage, confirmed: Lineage) -> Self {
         Self { cluster, server, lineage, confirmed, replaces: None }

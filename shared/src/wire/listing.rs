@@ -11,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::chunk_mark::UploadId;
 use crate::id::{Fid, Ts};
 
-pub const ROUTE: &str = "/admin/files";
-
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ListingLine {

@@ -43,6 +43,22 @@ pub struct TailRequest {
     pub whole: bool,
 }
 
+/// What a backup accepts besides intact bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tolerance {
+    /// Whether bad sectors are sent as zeros.
+    pub zeros: bool,
+    /// Whether new records are followed by their index rows, which lead past the corrupt ones.
+    pub rows: bool,
+}
+
+impl Tolerance {
+    pub const NONE: Self = Self { zeros: false, rows: false };
+    pub const ZEROS: Self = Self { zeros: true, rows: false };
+    pub const ZEROS_AND_ROWS: Self = Self { zeros: true, rows: true };
+}
+
 /// The header of the response to a `TailRequest`, sent as JSON after its length in four big-endian
 /// bytes. Only committed records follow it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

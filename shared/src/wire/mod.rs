@@ -37,12 +37,11 @@ pub mod mirror;
 pub mod needle_restore;
 pub mod pending_copies;
 mod problem;
+pub mod queries;
 mod recovery;
 mod replica;
 pub mod replicas;
-mod restart;
 mod roster;
-pub mod route;
 mod s3_status;
 mod scrub;
 pub mod server_state;
@@ -97,10 +96,9 @@ pub use recovery::{
     StartRecovery, WithSettings,
 };
 pub use replica::{
-    ChangeCopies, Configure, CopiesChanged, CopyNeedles, CopyReport, DescribedNeedles, Discard,
-    LogReport, LogTip, Neighbour,
+    ChangeCopies, CopiesChanged, CopyNeedles, CopyReport, DescribedNeedles, Discard, LogReport,
+    LogTip, Neighbour,
 };
-pub use restart::{PREPARE_STOP_ROUTE, SYNCING_VOLUMES_ROUTE};
 pub use roster::RunToken;
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, Epoch, Incarnation, VolumeConfig};
+use super::{Condition, Epoch, Incarnation};
 use crate::id::{
     ClusterId, Collection, Fid, LogIndex, NeedleKey, ReplicaPlacement, ServerId, VolumeId,
 };
@@ -27,18 +27,6 @@ pub struct LogReport {
     pub epoch: Epoch,
     /// The end of the replica's log; `None` until both the log and the epoch are durable.
     pub tip: Option<LogTip>,
-}
-
-/// `POST /replica/configure` on a volume server's cluster port. The server accepts the configurations of
-/// replicated volumes, creates the replicas that they assign to it, and returns a [`CopyReport`] for each.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Configure {
-    /// The caller's cluster.
-    pub cluster: ClusterId,
-    /// The addresses of the other servers that the configurations name.
-    pub servers: Vec<Neighbour>,
-    /// The configurations of the receiving server's volumes.
-    pub volumes: Vec<VolumeConfig>,
 }
 
 /// The addresses of another volume server.

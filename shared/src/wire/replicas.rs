@@ -12,11 +12,6 @@ use crate::{
     },
 };
 
-/// The route that reports the progress of a drain, a move or a balance, and never starts it again:
-/// `POST` on the leader's cluster port. Takes the `ChangeCopies` that started the operation, and
-/// returns a `CopiesChanged`.
-pub const PROGRESS_ROUTE: &str = "/admin/copies/progress";
-
 /// The leader's request that a server accept volume configurations, with
 /// the volumes' marks and staging orders. The response has a [`ReplicaStatus`] for each replica and
 /// each staged copy.
@@ -90,12 +85,6 @@ pub struct SecondCopies {
     pub cluster: ClusterId,
     /// Each volume, with the cluster address of a member to compare the copy with.
     pub volumes: Vec<(VolumeId, String)>,
-}
-
-impl SecondCopies {
-    /// The route of this order: `POST` on a volume server's cluster port. The work goes on after the
-    /// response.
-    pub const ROUTE: &str = "/replica/second-copies";
 }
 
 /// The files in which a second copy differs from its volume. It is stored beside the copy.
@@ -175,18 +164,6 @@ pub struct NamedReplica {
     /// [`HAS_GAP`].
     #[serde(default)]
     pub skips_gaps: bool,
-}
-
-impl NamedReplica {
-    /// The route that prepares resetting a volume to this replica: `POST` on a volume server's
-    /// cluster port. Returns a [`ChosenReplica`]. A replica that is set aside is first swapped with
-    /// the server's present replica.
-    pub const CHOOSE_ROUTE: &str = "/replica/choose";
-    /// The route that moves the replica to the trash: `POST` on a volume server's cluster port.
-    pub const TRASH_ROUTE: &str = "/replica/trash";
-    /// The route that sets the replica aside, out of service: `POST` on a volume server's cluster
-    /// port.
-    pub const SET_ASIDE_ROUTE: &str = "/replica/set-aside";
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -191,11 +191,6 @@ pub struct BackupReport {
     pub directory: u32,
 }
 
-impl BackupReport {
-    /// The route for this report: `POST` on the leader's cluster port.
-    pub const ROUTE: &str = "/admin/backup-report";
-}
-
 /// Which command writes a backup destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -270,12 +265,6 @@ pub struct FileSystem {
     pub devices: Vec<u64>,
 }
 
-impl FileSystem {
-    /// The route that checks whether a volume server has data on this file system: `POST` on the
-    /// leader's cluster port. Returns a [`SharedFileSystem`], or null if no server has.
-    pub const ROUTE: &str = "/admin/backup-file-system";
-}
-
 /// A file system that a backup shares with a volume server's data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SharedFileSystem {
@@ -302,11 +291,6 @@ pub struct CommandReport {
     /// The text for the cluster's events, which are public; `None` unless the command is
     /// destructive.
     pub event: Option<String>,
-}
-
-impl CommandReport {
-    /// The route for this report: `POST` on a master's cluster port. Returns a [`LineDelivery`].
-    pub const ROUTE: &str = "/admin/command-report";
 }
 
 /// Whether the access log line of a [`CommandReport`] has reached a gateway.

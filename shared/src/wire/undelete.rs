@@ -27,7 +27,6 @@ pub enum Search {
 }
 
 impl Search {
-    pub const ROUTE: &str = "/admin/deleted";
     /// The maximum number of fids in one request.
     pub const MAX_FIDS: usize = 40_000;
 }
@@ -121,11 +120,7 @@ pub struct Undelete {
     pub superseded_until: Option<Ts>,
 }
 
-impl Undelete {
-    pub const ROUTE: &str = "/admin/undelete";
-}
-
-/// One file system of a server. `GET` on [`Self::ROUTE`] returns all.
+/// One file system of a server.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DiskSpace {
     pub device: u64,
@@ -139,10 +134,6 @@ pub struct DiskSpace {
     pub saved_files: Vec<(Ts, u64)>,
 }
 
-impl DiskSpace {
-    pub const ROUTE: &str = "/admin/deleted/space";
-}
-
 /// Has a drained server copy its saved files to servers that stay. The request begins that work, or
 /// asks whether it has ended.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -151,10 +142,6 @@ pub struct CopySavedFiles {
     pub servers: Vec<String>,
     /// For each volume, the positions in `servers` of its members, which are preferred.
     pub members: BTreeMap<VolumeId, Vec<usize>>,
-}
-
-impl CopySavedFiles {
-    pub const ROUTE: &str = "/admin/deleted/copy";
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -172,8 +159,4 @@ pub enum SavedFilesCopied {
 pub struct RecordLapse {
     pub volume: VolumeId,
     pub until: Ts,
-}
-
-impl RecordLapse {
-    pub const ROUTE: &str = "/admin/deleted/gap";
 }

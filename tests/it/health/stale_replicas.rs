@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use dulse_shared::{net::heartbeat, wire::FeatureLevel};
+use dulse_shared::{net::routes, wire::FeatureLevel};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
@@ -206,7 +206,7 @@ fn a_server_that_is_reverted_with_its_memory_denies_no_file() {
         },
         "facts": {"commits": [{"volume": 1, "epoch": 1, "position": [1, 5, me["incarnation"]]}]},
     });
-    let route = format!("http://{}{}", master.master_cluster_address(), heartbeat::ROUTE);
+    let route = format!("http://{}{}", master.master_cluster_address(), routes::HEARTBEAT);
     let level = FeatureLevel::HIGHEST.to_string();
     let headers = [("content-type", "application/json"), ("dulse-feature-level", &level)];
     assert!(

@@ -130,7 +130,13 @@ fn exhaustive_a_commit_that_times_out_in_the_log_is_reported_with_a_code_that_no
 #[test]
 fn callers_that_state_no_feature_level_are_refused() {
     let quorum = Quorum::start(1, &[]);
-    for path in [protocol::ROWS, protocol::COMMIT, "/raft/vote", "/raft/append", "/raft/join"] {
+    for path in [
+        protocol::ROWS_CALLS.path,
+        protocol::COMMIT_CALLS.path,
+        "/raft/vote",
+        "/raft/append",
+        "/raft/join",
+    ] {
         let url = format!("http://{}{path}", quorum.masters[0].master_cluster_address());
         let response = send(Method::POST, &url, &[("dulse-feature-level", "1")], b"[]".to_vec());
         assert_eq!(response.status, 403, "{path}");

@@ -6,18 +6,20 @@ use axum::{
     Json, Router,
     extract::{Query, State},
     http::HeaderMap,
-    routing::{get, post},
 };
 use dulse_shared::{
-    id::VolumeId,
-    net::{feature_level::caller_level, json_request::JsonRequest},
+    net::{
+        feature_level::{LEVELS, caller_level},
+        json_request::JsonRequest,
+        route::TypedRouter,
+        routes,
+    },
     wire::{
         Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, LineageOffer, LineageReply,
         Problem, ScrubReport, ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport,
-        VolumeReport, WithSettings, route,
+        VolumeReport, WithSettings, queries::JobQuery,
     },
 };
-use serde::Deserialize;
 
 use super::{masters::Masters, second_copies};
 use crate::{
@@ -35,19 +37,21 @@ pub(crate) fn cluster_routes(
 ) -> Router {
     let store = replicator.store.clone();
     let jobs = Router::new()
-        .route(route::SCRUB, get(scrub_report).post(start_scrub))
-        .route(route::VACUUM, get(vacuum_report).post(start_vacuum))
+        .get(routes::SCRUB_REPORT, scrub_report)
+        .post(routes::START_SCRUB, start_scrub)
+        .get(routes::VACUUM_REPORT, vacuum_report)
+        .post(routes::START_VACUUM, start_vacuum)
         .with_state(maintenance);
     let identity = ServerIdentity { server: store.server(), incarnation };
     let second_copy_routes = second_copies::routes(replicator.clone());
     let replication_routes = replication::routes(replicator);
     let held =
-        Router::new().route(route::VOLUMES, get(held_volumes)).with_state((store.clone(), masters));
+        Router::new().get(routes::VOLUMES, held_volumes).with_state((store.clone(), masters));
     Router::new()
-        .route(route::IDENTITY, get(async move || Json(identity)))
-        .route(ServerLevels::ROUTE, get(levels))
-        .route(LineageOffer::ROUTE, post(store_lineage))
-        .route(route::CREATE_VOLUME, post(create_volume))
+        .get(routes::IDENTITY, async move |_: State<Store>| Json(identity))
+        .get(LEVELS, levels)
+        .post(routes::LINEAGE, store_lineage)
+        .post(routes::CREATE_VOLUME, create_volume)
         .with_state(store)
         .merge(jobs)
         .merge(held)
@@ -77,15 +81,9 @@ async fn start_scrub(
     Json(maintenance.start_scrub(request.volume))
 }
 
-/// Restricts a report to one volume.
-#[derive(Deserialize)]
-struct VolumeQuery {
-    volume: Option<VolumeId>,
-}
-
 async fn scrub_report(
     State(maintenance): State<Maintenance>,
-    Query(query): Query<VolumeQuery>,
+    Query(query): Query<JobQuery>,
 ) -> Json<ScrubReport> {
     Json(maintenance.scrub_report(query.volume))
 }
@@ -103,7 +101,7 @@ async fn start_vacuum(
 
 async fn vacuum_report(
     State(maintenance): State<Maintenance>,
-    Query(query): Query<VolumeQuery>,
+    Query(query): Query<JobQuery>,
 ) -> Json<VacuumReport> {
     Json(maintenance.vacuum_report(query.volume))
 }

@@ -2,14 +2,10 @@
 
 use std::{collections::BTreeSet, io};
 
-use axum::{
-    Json, Router,
-    extract::State,
-    routing::{get, post},
-};
+use axum::{Json, Router, extract::State};
 use dulse_shared::{
     id::VolumeId,
-    net::json_request::JsonRequest,
+    net::{json_request::JsonRequest, route::TypedRouter, routes},
     plural::counted,
     wire::{
         Code, Problem,
@@ -51,10 +47,10 @@ pub(crate) fn erase_routes(
     copier: SavedFileCopier,
 ) -> Router {
     Router::new()
-        .route(SurveyRequest::ROUTE, post(survey))
-        .route(EmptyTrash::ROUTE, post(empty_trash))
-        .route(DeleteVersions::ROUTE, post(delete))
-        .route(ClockReport::ROUTE, get(clock))
+        .post(routes::SURVEY, survey)
+        .post(routes::EMPTY_TRASH, empty_trash)
+        .post(routes::DELETE_VERSIONS, delete)
+        .get(routes::CLOCK, clock)
         .with_state(Eraser { store, coding, maintenance, copier })
 }
 

@@ -5,10 +5,11 @@ use std::{sync::LazyLock, time::Duration};
 use dulse_shared::{
     net::{
         access::AccessReport,
-        heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts},
+        heartbeat::{HeartbeatReply, HeartbeatRequest, ServerFacts},
         peer::PeerError,
         public_tls::PublicTls,
         public_url::HOST_PLACEHOLDER,
+        routes,
     },
     platform,
     wire::{Heartbeat, JobKind},
@@ -78,5 +79,5 @@ pub(super) async fn send(
     master: &str,
     request: &HeartbeatRequest,
 ) -> Result<HeartbeatReply, PeerError> {
-    context.peers.post(master, heartbeat::ROUTE, request, TIMEOUT).await
+    context.peers.post(master, routes::HEARTBEAT, request, TIMEOUT).await
 }

@@ -14,8 +14,8 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    net::{address::ServerAddress, peer::PeerClient},
-    wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning, route},
+    net::{address::ServerAddress, peer::PeerClient, routes},
+    wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -126,7 +126,7 @@ impl Masters {
     /// Asks a master that refuses this server for the other masters. A refusal lists none, and the
     /// cluster's status shows a refused server only if its heartbeats reach the leader.
     pub(crate) async fn learn_from(&self, master: &ServerAddress, peers: &PeerClient) {
-        let listed = peers.fetch(&master.cluster(), route::MASTERS, LIST_LIMIT).await;
+        let listed = peers.fetch(&master.cluster(), routes::MASTERS, LIST_LIMIT).await;
         if let Ok(wire::Masters { masters }) = listed {
             let mut list = self.list.lock();
             list.learn(master, &masters, false);

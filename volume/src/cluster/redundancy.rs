@@ -4,7 +4,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use dulse_shared::{id::VolumeId, wire::PeerLookup};
+use dulse_shared::{id::VolumeId, net::routes, wire::queries::LookupQuery};
 use parking_lot::Mutex;
 
 use crate::{
@@ -65,9 +65,9 @@ async fn is_redundant(
     master: &str,
     volume: Arc<Volume>,
 ) -> io::Result<bool> {
-    let path = format!("/lookup?volumeId={}", volume.id());
-    let found: PeerLookup =
-        replicator.peers.fetch(master, &path, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
+    let route = routes::LOOKUP.with(&LookupQuery { volume: volume.id(), write: false });
+    let found =
+        replicator.peers.fetch(master, route, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
     let member = found.locations.into_iter().map(|location| location.cluster_url).next();
     let log = member_log(replicator, &member.ok_or(io::ErrorKind::NotFound)?, volume.id()).await?;
     on_blocking_pool(move || marks::is_contained_in(&volume, &log)).await

@@ -14,21 +14,25 @@ use axum::{
     Json, Router,
     body::Body,
     extract::{Query, State},
-    http::Request,
-    routing::post,
 };
 use bytes::Bytes;
 use dulse_shared::{
     id::{Collection, Ts, VolumeId},
-    net::{json_request::JsonRequest, peer::PeerClient, tasks::Tasks},
+    net::{
+        json_request::JsonRequest,
+        peer::PeerClient,
+        route::{Post, Stream, TypedRouter},
+        routes,
+        tasks::Tasks,
+    },
     wire::{
         Code, Problem,
-        undelete::{CopySavedFiles, DiskSpace, RecordLapse, SavedFilesCopied},
+        undelete::{CopySavedFiles, RecordLapse, SavedFilesCopied},
     },
 };
 use futures_util::{StreamExt, future::join_all, stream};
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, watch},
     time::timeout,
@@ -41,7 +45,7 @@ use crate::{
     store::Store,
 };
 
-const RECEIVE_ROUTE: &str = "/admin/deleted/file";
+const RECEIVE_ROUTE: Post<Stream, (), CopyQuery> = Post::new("/admin/deleted/file");
 /// How long a request waits for the copying to end.
 const POLL_WAIT: Duration = Duration::from_secs(2);
 /// The timeout of a call, before time is added for its bytes at the lowest rate.
@@ -70,7 +74,7 @@ struct Target {
     saved_files: HashSet<(Ts, u64)>,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct CopyQuery {
     collection: Collection,
     volume: VolumeId,
@@ -85,8 +89,8 @@ impl SavedFileCopier {
 
     pub(crate) fn routes(self) -> Router {
         Router::new()
-            .route(CopySavedFiles::ROUTE, post(begin_or_poll))
-            .route(RECEIVE_ROUTE, post(receive))
+            .post(routes::COPY_SAVED_FILES, begin_or_poll)
+            .post(RECEIVE_ROUTE, receive)
             .with_state(self)
     }
 
@@ -139,8 +143,7 @@ impl SavedFileCopier {
             let member = request.members.get(&volume).and_then(|members| members.first());
             if let Some(address) = member.and_then(|number| request.servers.get(*number)) {
                 let lapse = RecordLapse { volume, until };
-                let recorded =
-                    self.peers.post::<_, ()>(address, RecordLapse::ROUTE, &lapse, CALL_LIMIT);
+                let recorded = self.peers.post(address, routes::RECORD_LAPSE, &lapse, CALL_LIMIT);
                 recorded.await.map_err(internal)?;
             }
         }
@@ -149,7 +152,7 @@ impl SavedFileCopier {
 
     /// A server that does not respond takes nothing.
     async fn examine(&self, address: &str) -> Target {
-        let disks = self.peers.fetch::<Vec<DiskSpace>>(address, DiskSpace::ROUTE, CALL_LIMIT).await;
+        let disks = self.peers.fetch(address, routes::DISK_SPACE, CALL_LIMIT).await;
         let disks = disks.unwrap_or_default();
         Target {
             address: address.to_owned(),
@@ -216,16 +219,11 @@ impl SavedFileCopier {
             })
         };
         let pieces = stream::iter((0..bytes).step_by(PIECE_BYTES as usize)).then(read);
-        let VolumeName { collection, id } = &file.volume;
-        let collection =
-            String::from_iter(form_urlencoded::byte_serialize(collection.as_str().as_bytes()));
-        let path = format!(
-            "{RECEIVE_ROUTE}?collection={collection}&volume={id}&at={}&bytes={bytes}",
-            file.at.0
-        );
+        let VolumeName { collection, id: volume } = file.volume.clone();
+        let route = RECEIVE_ROUTE.with(&CopyQuery { collection, volume, at: file.at, bytes });
         let limit = CALL_LIMIT + Duration::from_secs(bytes / MIN_BYTES_PER_SEC);
-        let request = Request::post(path).body(Body::from_stream(pieces));
-        self.peers.call(address, request, limit).await.map_err(internal)
+        let sent = self.peers.stream(address, route, Body::from_stream(pieces), limit).await;
+        sent.map(drop).map_err(internal)
     }
 }
 

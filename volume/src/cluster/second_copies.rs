@@ -10,11 +10,14 @@ use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 use axum::{
     Json, Router,
     extract::{Query, State},
-    routing::{get, post},
 };
 use dulse_shared::{
     id::{Cookie, Fid, NeedleKey, VolumeId},
-    net::json_request::JsonRequest,
+    net::{
+        json_request::JsonRequest,
+        route::{Get, TypedRouter},
+        routes,
+    },
     wire::{
         Code, Problem,
         replicas::{Differences, SecondCopies},
@@ -34,7 +37,7 @@ use crate::{
 };
 
 /// The route that returns a [`Page`] of a replica: `GET` with a [`PageQuery`].
-const PAGE_ROUTE: &str = "/replica/checksums";
+const PAGE_ROUTE: Get<Page, PageQuery> = Get::new("/replica/checksums");
 /// The maximum number of needles in a page. Each takes two reads.
 const PAGE_LEN: usize = 1_000;
 /// The timeout for a page, which suffices if a hard disk seeks for each read.
@@ -63,7 +66,7 @@ struct Page {
     next: Option<NeedleKey>,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct PageQuery {
     volume: VolumeId,
     first: NeedleKey,
@@ -85,8 +88,8 @@ struct Comparison {
 
 pub(super) fn routes(replicator: Replicator) -> Router {
     Router::new()
-        .route(SecondCopies::ROUTE, post(begin))
-        .route(PAGE_ROUTE, get(send_page))
+        .post(routes::SECOND_COPIES, begin)
+        .get(PAGE_ROUTE, send_page)
         .with_state(Context { replicator, turn: Arc::default() })
 }
 
@@ -133,8 +136,8 @@ async fn set_aside(replicator: &Replicator, copy: Arc<Volume>, member: &str) -> 
         if let Some(first) = own.due() {
             own = read_page(&copy, first).await;
         } else if let Some(first) = served.due() {
-            let path = format!("{PAGE_ROUTE}?volume={id}&first={}", first.as_u64());
-            let page = replicator.peers.fetch(member, &path, PAGE_TIMEOUT).await;
+            let route = PAGE_ROUTE.with(&PageQuery { volume: id, first });
+            let page = replicator.peers.fetch(member, route, PAGE_TIMEOUT).await;
             served = page.map_err(io::Error::other)?;
         } else if let Some(key) = own.first_key().into_iter().chain(served.first_key()).min() {
             comparison.add(id, key, own.take(key), served.take(key));

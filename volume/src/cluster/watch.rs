@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     wire::{Watch, WatchAnswer},
 };
 use tokio::sync::Notify;
@@ -61,9 +61,6 @@ impl Watcher {
     }
 
     async fn poll(&self) -> Option<WatchAnswer> {
-        let Watch { server, incarnation, since } = &self.watch;
-        let since = since.map_or_else(String::new, |since| format!("&since={since}"));
-        let path = format!("/watch?server={server}&incarnation={}{since}", incarnation.0);
-        self.peers.fetch(&self.master, &path, TIMEOUT).await.ok()
+        self.peers.fetch(&self.master, routes::WATCH.with(&self.watch), TIMEOUT).await.ok()
     }
 }

@@ -15,7 +15,6 @@ use dulse_shared::{
     wire::{CodingOrder, Generation, ShardId},
 };
 use futures_util::{future::try_join_all, stream};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -107,11 +106,12 @@ impl<'a> Uploads<'a> {
     ) -> io::Result<Self> {
         let mut senders = Vec::new();
         let mut requests = Vec::new();
-        let disk = utf8_percent_encode(&order.disk.0, NON_ALPHANUMERIC);
         for (number, holder) in (0..).zip(&order.generation.holders) {
             let shard = ShardId { volume: order.volume, generation: order.generation.id, number };
-            let path = ShardQuery::new(*holder, shard, &(0..0)).path(routes::STORE);
-            let path = format!("{path}&disk={disk}&bytes={shard_bytes}");
+            let route = routes::STORE.with(&routes::StoreQuery {
+                shard: ShardQuery::new(*holder, shard, &(0..0)),
+                file: routes::ShardFileQuery { disk: order.disk.clone(), bytes: shard_bytes },
+            });
             let address = service.remote.address(*holder)?;
             let peers = service.remote.peers.clone();
             let (sender, mut blocks) = mpsc::channel(1);
@@ -120,8 +120,9 @@ impl<'a> Uploads<'a> {
             });
             senders.push(sender);
             requests.push(async move {
-                let stored = peers.stream(&address, &path, Body::from_stream(blocks)).await;
-                stored.map_err(|error| {
+                let stored =
+                    peers.stream(&address, route, Body::from_stream(blocks), Duration::MAX).await;
+                stored.map(drop).map_err(|error| {
                     io::Error::other(format!("cannot store shard {number}: {error}"))
                 })
             });

@@ -8,7 +8,10 @@ use bytes::Bytes;
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::ServerId,
-    net::peer::{PeerClient, PeerError},
+    net::{
+        peer::{PeerClient, PeerError},
+        route::Get,
+    },
     wire::{Neighbour, ShardId},
 };
 use futures_util::future::BoxFuture;
@@ -76,10 +79,10 @@ impl RemoteShards {
 
     async fn download(&self, holder: ServerId, query: &ShardQuery) -> io::Result<Bytes> {
         let address = self.address(holder)?;
-        let path = query.path(routes::PAGES);
+        let route = routes::PAGES.with(query);
         let limit = query.count as usize * PAGE_BYTES;
         let pages = async {
-            let body: Body = self.peers.download(&address, &path).await.map_err(|error| {
+            let body: Body = self.peers.download(&address, route).await.map_err(|error| {
                 // Do not avoid a holder that refuses one shard, because it can still serve its
                 // others.
                 if !matches!(error, PeerError::Refused { .. }) {
@@ -94,11 +97,11 @@ impl RemoteShards {
 
     async fn ask<A: serde::de::DeserializeOwned>(
         &self,
-        route: &str,
+        route: Get<A, ShardQuery>,
         query: ShardQuery,
     ) -> io::Result<A> {
         let address = self.address(query.holder)?;
-        self.peers.fetch(&address, &query.path(route), LIMIT).await.map_err(io::Error::other)
+        self.peers.fetch(&address, route.with(&query), LIMIT).await.map_err(io::Error::other)
     }
 }
 

@@ -5,20 +5,24 @@ use std::{fmt::Display, io, ops::Range, sync::Arc, time::Duration};
 use axum::{
     Json, Router,
     body::Body,
-    extract::{Query, State},
-    routing::{get, post},
+    extract::{FromRequestParts, Query, State, rejection::QueryRejection},
+    http::request::Parts,
 };
 use bytes::Bytes;
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    net::json_request::JsonRequest,
+    net::{
+        json_request::JsonRequest,
+        route::{Extractor, Get, Post, Stream, TypedRouter},
+        routes,
+    },
     wire::{
         Code, CodingOrder, CodingPoll, CodingReport, DiscardShards, DiskType, GenerationId,
         Problem, ShardId, coding_poll::PollQuery,
     },
 };
 use futures_util::StreamExt;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
 use super::{CodingService, remote::read_local};
@@ -26,10 +30,10 @@ use crate::{
     disk::ShardFile, engine::base::base_of, erasure::Trailer, io::blocking::on_blocking_pool,
 };
 
-pub(super) const PAGES: &str = "/shards/pages";
-pub(super) const TRAILER: &str = "/shards/trailer";
-pub(super) const SCRUB: &str = "/shards/scrub";
-pub(super) const STORE: &str = "/shards/store";
+pub(super) const PAGES: Get<Stream, ShardQuery> = Get::new("/shards/pages");
+pub(super) const TRAILER: Get<Trailer, ShardQuery> = Get::new("/shards/trailer");
+pub(super) const SCRUB: Get<Vec<u64>, ShardQuery> = Get::new("/shards/scrub");
+pub(super) const STORE: Post<Stream, Stream, StoreQuery> = Post::new("/shards/store");
 
 /// The maximum number of pages in one request, which is 4 MiB.
 const MAX_PAGES: u64 = 1024;
@@ -38,7 +42,7 @@ const MAX_PAGES: u64 = 1024;
 const SILENCE: Duration = Duration::from_secs(3_600);
 
 /// Which pages of which shard a request is about.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ShardQuery {
     /// The id of the server that the request is meant for, because another server may have taken
     /// over its address.
@@ -61,14 +65,6 @@ impl ShardQuery {
             first: pages.start,
             count: pages.end - pages.start,
         }
-    }
-
-    pub(super) fn path(&self, route: &str) -> String {
-        let Self { holder, volume, generation, number, first, count } = self;
-        format!(
-            "{route}?holder={holder}&volume={volume}&generation={generation}&number={number}\
-             &first={first}&count={count}"
-        )
     }
 
     fn shard(&self, service: &CodingService) -> Result<ShardId, Problem> {
@@ -99,13 +95,13 @@ impl ShardQuery {
 
 pub(crate) fn routes(service: CodingService) -> Router {
     Router::new()
-        .route(CodingPoll::ROUTE, post(poll))
-        .route(CodingOrder::ROUTE, post(order))
-        .route(DiscardShards::ROUTE, post(discard))
-        .route(PAGES, get(pages))
-        .route(TRAILER, get(trailer))
-        .route(SCRUB, get(scrub))
-        .route(STORE, post(store))
+        .post(routes::CODING_POLL, poll)
+        .post(routes::CODING_ORDER, order)
+        .post(routes::DISCARD_SHARDS, discard)
+        .get(PAGES, pages)
+        .get(TRAILER, trailer)
+        .get(SCRUB, scrub)
+        .post(STORE, store)
         .with_state(Arc::new(service))
 }
 
@@ -170,18 +166,40 @@ async fn scrub(
     on_blocking_pool(verify).await.map(Json).map_err(failed)
 }
 
-/// The disk type and the estimated size of a new shard.
-#[derive(Deserialize)]
-struct StoreQuery {
-    disk: DiskType,
-    bytes: u64,
+/// A new shard, with its disk type and its estimated size.
+#[derive(Serialize)]
+pub(super) struct StoreQuery {
+    #[serde(flatten)]
+    pub(super) shard: ShardQuery,
+    #[serde(flatten)]
+    pub(super) file: ShardFileQuery,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ShardFileQuery {
+    pub(super) disk: DiskType,
+    pub(super) bytes: u64,
+}
+
+/// Parses each half by itself, because `flatten` would read the numbers of a query as text.
+impl<S: Send + Sync> FromRequestParts<S> for StoreQuery {
+    type Rejection = QueryRejection;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, QueryRejection> {
+        let uri = &request.uri;
+        Ok(Self { shard: Query::try_from_uri(uri)?.0, file: Query::try_from_uri(uri)?.0 })
+    }
+}
+
+impl Extractor for StoreQuery {
+    type Query = Self;
+    type Request = ();
 }
 
 /// Stores the request body as a shard file, and responds once the file is durable and verified.
 async fn store(
     State(service): Service,
-    Query(query): Query<ShardQuery>,
-    Query(StoreQuery { disk, bytes }): Query<StoreQuery>,
+    StoreQuery { shard: query, file: ShardFileQuery { disk, bytes } }: StoreQuery,
     body: Body,
 ) -> Result<(), Problem> {
     let shard = query.shard(&service)?;

@@ -3,10 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_shared::{
-    net::gateway::ServerPorts,
-    wire::{Neighbour, route},
-};
+use dulse_shared::net::{gateway::ServerPorts, routes};
 use parking_lot::Mutex;
 
 use super::state::{HttpSettings, PublicPort};
@@ -91,10 +88,7 @@ impl PublicPort {
 async fn fetch(settings: &HttpSettings) -> Option<Vec<ServerPorts>> {
     for master in settings.masters.reachable() {
         let peers = &settings.links.peers;
-        match peers
-            .fetch::<Vec<Neighbour>>(&master.cluster(), route::VOLUME_SERVERS, FETCH_LIMIT)
-            .await
-        {
+        match peers.fetch(&master.cluster(), routes::VOLUME_SERVERS, FETCH_LIMIT).await {
             Ok(servers) => {
                 let others = servers.into_iter().filter(|server| server.url != settings.url);
                 return Some(others.map(super::forward::neighbour_ports).collect());

@@ -18,9 +18,11 @@ use dulse_shared::{
         gateway::{Caller, ServerPorts},
         peer::{CallError, PeerError},
         public_url::{HOST_PLACEHOLDER, host_of, request_host},
+        route::Get,
+        routes,
         trust::FORWARDED,
     },
-    wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
+    wire::{Code, Neighbour, PeerLocation, Problem, queries::LookupQuery},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::BodyExt;
@@ -183,7 +185,7 @@ async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) 
 /// Whether the server's machine neither responds nor refuses a connection. A stopping server closes
 /// its port but finishes its requests, and one that has exited resets their connections.
 async fn is_silent(state: &PublicPort, url: &str, limit: Duration) -> bool {
-    let probe = timeout(limit, state.http.download(url, "/healthz")).await;
+    let probe = timeout(limit, state.http.download(url, Get::new("/healthz"))).await;
     !matches!(
         probe,
         Ok(Ok(_) | Err(PeerError::Unreachable { source: CallError::NobodyListens(_), .. }))
@@ -322,10 +324,10 @@ pub(super) async fn look_up(
     id: VolumeId,
 ) -> Result<Vec<PeerLocation>, LookupError> {
     let settings = &state.settings;
-    let path = format!("/lookup?volumeId={id}&write={}", !request.method.is_safe());
+    let route = routes::LOOKUP.with(&LookupQuery { volume: id, write: !request.method.is_safe() });
     for master in settings.masters.reachable() {
-        let response: Result<PeerLookup, PeerError> =
-            settings.links.peers.fetch(&master.cluster(), &path, LOOKUP_TIMEOUT).await;
+        let response =
+            settings.links.peers.fetch(&master.cluster(), route.clone(), LOOKUP_TIMEOUT).await;
         match response {
             Ok(found) => return Ok(found.locations),
             Err(PeerError::Refused { code: Some(Code::VolumeNotFound), .. }) => {

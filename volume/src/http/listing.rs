@@ -6,18 +6,18 @@ use axum::{
     Router,
     body::Body,
     extract::{Query, State},
-    routing::get,
 };
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, NeedleKey, VolumeId},
+    net::{route::TypedRouter, routes},
     wire::{
         Code, Problem,
-        listing::{ListedNeedle, ListingLine, ROUTE},
+        listing::{ListedNeedle, ListingLine},
+        queries::ListingQuery,
         undelete::Version,
     },
 };
-use serde::Deserialize;
 
 use super::{
     error::volume_not_here,
@@ -36,16 +36,8 @@ use crate::{
     replica::Reads,
 };
 
-#[derive(Deserialize)]
-struct ListingQuery {
-    volume: VolumeId,
-    /// Whether to list the expired needles, and of the others only manifests and chunks.
-    #[serde(default)]
-    erase: bool,
-}
-
 pub(crate) fn routes(port: PublicPort) -> Router {
-    Router::new().route(ROUTE, get(list)).with_state(port)
+    Router::new().get(routes::LIST_FILES, list).with_state(port)
 }
 
 async fn list(

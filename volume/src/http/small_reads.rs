@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
     net::{
-        call::{decode, encode, serve_calls},
+        call::{Calls, Encoding, serve_calls},
         gateway::WholeNeedle,
     },
     wire::Problem,
@@ -27,13 +27,14 @@ use crate::io::reader::{Found, read_needle};
 
 /// The cluster port's route for small reads. Each call sends a fid, and returns the needle's pairs
 /// and data if it can be served.
-pub(super) const ROUTE: &str = "/needles/read";
+pub(super) const ROUTE: Calls<Fid, SmallNeedle> = Calls::new("/needles/read", Encoding::Binary, 64);
 /// The maximum size of a needle that is read by a framed call. For a larger needle, the overhead of
 /// HTTP matters little.
 const MAX_NEEDLE_BYTES: u64 = 32 << 10;
-const MAX_FID_BYTES: usize = 64;
 /// The timeout of a framed read, after which the gateway falls back to a GET.
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) type SmallNeedle = Option<(Bytes, Bytes)>;
 
 /// Reads a small needle from the server that recently served its volume. `None` if the caller must
 /// fall back to a GET.
@@ -43,28 +44,27 @@ pub(super) async fn read(port: &PublicPort, fid: Fid, size: u64) -> Option<Whole
         return None;
     }
     let address = port.holders.find(fid.volume, settings.clock.boot())?.cluster;
-    let body = port.small_reads.call(&address, encode(&fid).ok()?, TIMEOUT).await.ok()?;
-    let (pairs, data) = decode::<Option<(Bytes, Bytes)>>(&body).ok()??;
+    let (pairs, data) = port.small_reads.call(&address, &fid, TIMEOUT).await.ok()??;
     Some(WholeNeedle { pairs, data })
 }
 
 /// The cluster port's router for small reads.
 pub(crate) fn routes(gateway_port: PublicPort) -> Router {
-    Router::new().route(ROUTE, get(calls)).with_state(Arc::new(gateway_port))
+    Router::new().route(ROUTE.path, get(calls)).with_state(Arc::new(gateway_port))
 }
 
 async fn calls(State(port): State<Arc<PublicPort>>, request: Request) -> Response {
     let tasks = port.settings.tasks.clone();
     let handler = move |body| serve(port.clone(), body).boxed();
-    serve_calls(request, MAX_FID_BYTES, &tasks, Arc::new(handler))
+    serve_calls(request, ROUTE.max_request_bytes, &tasks, Arc::new(handler))
 }
 
 async fn serve(port: Arc<PublicPort>, body: Bytes) -> Result<Bytes, Problem> {
     port.settings.masters.require_accepted()?;
-    encode(&read_small(&port, decode(&body)?).await)
+    ROUTE.respond(body, |fid| read_small(&port, fid).map(Ok)).await
 }
 
-async fn read_small(port: &PublicPort, fid: Fid) -> Option<(Bytes, Bytes)> {
+async fn read_small(port: &PublicPort, fid: Fid) -> SmallNeedle {
     let WholeNeedle { pairs, data } = read_plain(port, fid).await?;
     (data.len() as u64 <= MAX_NEEDLE_BYTES).then_some((pairs, data))
 }

@@ -8,7 +8,8 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    wire::{Code, Member, Problem, SYNCING_VOLUMES_ROUTE},
+    net::routes,
+    wire::{Code, Member, Problem},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
@@ -64,11 +65,11 @@ async fn ask_leader(settings: &HttpSettings) -> Option<BTreeSet<VolumeId>> {
     let peers = &settings.links.peers;
     let mut calls = FuturesUnordered::new();
     for master in &masters {
-        calls.push(peers.post(master, SYNCING_VOLUMES_ROUTE, &member, CALL_LIMIT));
+        calls.push(peers.post(master, routes::SYNCING_VOLUMES, &member, CALL_LIMIT));
     }
     while let Some(response) = calls.next().await {
         if let Ok(volumes) = response {
-            return Some(volumes);
+            return Some(volumes.into_iter().collect());
         }
     }
     None

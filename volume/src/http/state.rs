@@ -7,6 +7,7 @@ use std::sync::Arc;
 use dulse_shared::{
     clock::{BootTime, Clock},
     history::History,
+    id::Fid,
     net::{
         call::CallClient,
         gateway::{Caller, ClusterPortClient},
@@ -83,7 +84,7 @@ pub struct PublicPort {
     pub(super) trusted: Arc<ClusterPortClient>,
     pub(super) holders: Arc<HolderCache>,
     pub(super) manifest_locks: Arc<ManifestLocks>,
-    pub(super) small_reads: Arc<CallClient>,
+    pub(super) small_reads: Arc<CallClient<Fid, small_reads::SmallNeedle>>,
     pub(super) directory: Arc<ServerDirectory>,
     pub(super) startup: Arc<Startup>,
     /// On whose behalf this instance serves requests. Requests for a manifest's chunks inherit it.

@@ -11,7 +11,10 @@ use axum::{
 };
 use dulse_shared::{
     net::json_request::JsonRequest,
-    wire::{Code, Problem, mirror::TailRequest},
+    wire::{
+        Code, Problem,
+        mirror::{TailRequest, Tolerance},
+    },
 };
 
 use super::{
@@ -21,7 +24,7 @@ use super::{
 };
 use crate::{
     engine::{
-        log::{Committed, Increment, Tolerance},
+        log::{Committed, Increment},
         volume::Volume,
         wear::verify_index,
     },

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::{
     member_scrub::{MemberScrub, MemberScrubs},
     send::Replicator,
-    transfer::download,
+    transfer::{self, FileQuery, download},
 };
 use crate::{
     engine::log::Snapshot,
@@ -112,9 +112,9 @@ pub(crate) async fn member_log(
     member: &str,
     id: VolumeId,
 ) -> io::Result<LogExtent> {
-    let path = format!("/replica/file?volume={id}&snapshot_only=true");
+    let route = transfer::ROUTE.with(&FileQuery::snapshot_of(id));
     let (snapshot, _): (Snapshot, _) =
-        timeout(COMPARISON_TIMEOUT, download(replicator, member, &path)).await??;
+        timeout(COMPARISON_TIMEOUT, download(replicator, member, route)).await??;
     Ok(snapshot.log)
 }
 

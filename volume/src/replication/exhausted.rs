@@ -6,7 +6,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axum::{Json, extract::State};
-use dulse_shared::{id::VolumeId, net::json_request::JsonRequest, wire::Condition};
+use dulse_shared::{
+    id::VolumeId,
+    net::{json_request::JsonRequest, route::Post},
+    wire::Condition,
+};
 use futures_util::future::join_all;
 
 use super::send::Replicator;
@@ -15,7 +19,7 @@ use crate::{
     store::{ReportTable, Store},
 };
 
-pub(super) const ROUTE: &str = "/replica/exhausted";
+pub(super) const ROUTE: Post<Vec<VolumeId>, ()> = Post::new("/replica/exhausted");
 
 /// How often the disks are checked.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -31,7 +35,7 @@ pub(crate) async fn warn_primaries(replicator: Replicator) {
         let by_primary = exhausted_by_primary(&replicator.store);
         let posts = by_primary
             .iter()
-            .map(|(address, ids)| replicator.peers.post::<_, ()>(address, ROUTE, ids, LIMIT));
+            .map(|(address, ids)| replicator.peers.post(address, ROUTE, ids, LIMIT));
         // Errors are ignored, because the masters report an unreachable server.
         drop(join_all(posts).await);
         tokio::select! {

@@ -10,11 +10,10 @@ use axum::{
     extract::{Query, State},
 };
 use dulse_shared::{
-    id::{LogIndex, NeedleKey, Ts, VolumeId},
-    net::peer::PeerError,
-    wire::{Code, Epoch, Neighbour, Problem},
+    id::VolumeId,
+    net::{peer::PeerError, routes},
+    wire::{Code, Neighbour, Problem, queries::RecordQuery},
 };
-use serde::Deserialize;
 
 use super::{frame::Frames, repair::examine, send::Replicator, transfer::stream_files};
 use crate::{
@@ -26,22 +25,6 @@ use crate::{
     io::blocking::on_blocking_pool,
     store::Store,
 };
-
-pub(super) const ROUTE: &str = "/replica/needle";
-
-/// A request for a record that is corrupt on another replica; see [`BadRecord`].
-#[derive(Clone, Copy, Deserialize)]
-pub(super) struct RecordQuery {
-    volume: VolumeId,
-    key: NeedleKey,
-    len: u64,
-    ts: Option<Ts>,
-    epoch: Epoch,
-    /// The record's [`Landmarks`].
-    next_key: Option<NeedleKey>,
-    next_ts: Option<Ts>,
-    shared_end: Option<LogIndex>,
-}
 
 /// Fetches the record `bad` of volume `id` from a server, into memory or a spool file of `dir`. The
 /// error's kind is `NotFound` if that server's replica is current and has no intact copy, and
@@ -56,15 +39,14 @@ pub(super) async fn fetch_record(
 ) -> io::Result<RecordBytes> {
     let BadRecord { key, len, ts, epoch } = *bad;
     let Landmarks { successor, shared_end } = landmarks;
-    let version = [
-        ts.map(|ts| format!("&ts={}", ts.0)),
-        successor.map(|next| format!("&next_key={}&next_ts={}", next.key.as_u64(), next.ts.0)),
-        shared_end.map(|index| format!("&shared_end={}", index.0)),
-    ];
-    let version: String = version.into_iter().flatten().collect();
-    let path =
-        format!("{ROUTE}?volume={id}&key={}&len={len}&epoch={}{version}", key.as_u64(), epoch.0);
-    let body = replicator.peers.download(&from.cluster_url, &path).await.map_err(|error| {
+    let route = routes::REPLICA_RECORD.with(&RecordQuery {
+        ts,
+        next_key: successor.map(|next| next.key),
+        next_ts: successor.map(|next| next.ts),
+        shared_end,
+        ..RecordQuery::new(id, epoch, key, len)
+    });
+    let body = replicator.peers.download(&from.cluster_url, route).await.map_err(|error| {
         let kind = match error {
             PeerError::Refused { code: Some(Code::NotFound), .. } => io::ErrorKind::NotFound,
             PeerError::Refused { code: Some(Code::NotReady), .. } => io::ErrorKind::WouldBlock,

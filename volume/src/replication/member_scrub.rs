@@ -10,12 +10,12 @@ use std::{collections::HashMap, io, time::Duration};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     wire::{
         ScrubReport, StartScrub, VolumeScrub,
         awaited_job::{AwaitedJob, JobStatus},
+        queries::JobQuery,
         replicas::SurplusReplica,
-        route,
     },
 };
 
@@ -59,10 +59,16 @@ impl MemberScrub {
             return Ok(None);
         }
         let response = if progress.awaited.is_some() {
-            peers.fetch(member, &format!("{}?volume={}", route::SCRUB, mark.volume), TIMEOUT).await
+            peers
+                .fetch(
+                    member,
+                    routes::SCRUB_REPORT.with(&JobQuery { volume: Some(mark.volume) }),
+                    TIMEOUT,
+                )
+                .await
         } else {
             let request = StartScrub { volume: Some(mark.volume) };
-            peers.post(member, route::SCRUB, &request, TIMEOUT).await
+            peers.post(member, routes::START_SCRUB, &request, TIMEOUT).await
         };
         if response.is_err() {
             progress.next_request_at = clock.boot().plus(PAUSE);

@@ -16,23 +16,26 @@ use axum::{
     body::Body,
     extract::{Query, State},
     response::Response,
-    routing::{get, post},
 };
 use dulse_shared::{
     disk::progress::DiskStatus,
-    id::{Fid, NeedleKey, ServerId, VolumeId},
-    net::json_request::JsonRequest,
+    id::{Fid, ServerId, VolumeId},
+    net::{json_request::JsonRequest, route::TypedRouter, routes},
     wire::{
         Code, CopyNeedles, DescribedNeedles, Discard, Epoch, Problem,
-        replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus},
-        route,
+        queries::{EpochQuery, NeedlesQuery},
+        replicas::{ConfigureReplicas, ReplicaStatus},
     },
 };
 use futures_util::StreamExt;
-use serde::Deserialize;
 
 use super::{
-    ahead, disposal, exhausted, frame::Frames, intact_records, send::Replicator, staging, transfer,
+    ahead::{self, AheadQuery},
+    disposal, exhausted,
+    frame::Frames,
+    intact_records,
+    send::{LOG_ROUTE, LogStreamQuery, Replicator},
+    staging, transfer,
 };
 use crate::{
     engine::{
@@ -59,56 +62,41 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 pub(crate) fn routes(replicator: Replicator) -> Router {
     Router::new()
-        .route("/replica/log", post(receive_log))
-        .route(ahead::ROUTE, post(receive_ahead))
-        .route(route::CONFIGURE_REPLICA, post(configure))
-        .route("/replica/epoch", get(epoch))
-        .route("/replica/file", get(send_file))
-        .route(staging::ROUTE, get(staging::send_committed))
-        .route(intact_records::ROUTE, get(intact_records::send_record))
-        .route("/replica/needles", get(needles))
-        .route("/replica/described", get(described))
-        .route(route::DISCARD_REPLICA, post(discard))
-        .route(NamedReplica::CHOOSE_ROUTE, post(disposal::choose))
-        .route(NamedReplica::TRASH_ROUTE, post(disposal::trash))
-        .route(NamedReplica::SET_ASIDE_ROUTE, post(disposal::set_aside))
-        .route(exhausted::ROUTE, post(exhausted::pause_uploads))
-        .route(route::REPLICA_TAIL, post(super::backup::send_tail))
-        .route(route::RESTORE_REPLICA, post(super::restore::restore))
+        .post(LOG_ROUTE, receive_log)
+        .post(ahead::ROUTE, receive_ahead)
+        .post(routes::CONFIGURE_REPLICA, configure)
+        .get(routes::REPLICA_EPOCH, epoch)
+        .get(transfer::ROUTE, send_file)
+        .get(staging::ROUTE, staging::send_committed)
+        .get(routes::REPLICA_RECORD, intact_records::send_record)
+        .get(routes::REPLICA_NEEDLES, needles)
+        .get(routes::DESCRIBED_NEEDLES, described)
+        .post(routes::DISCARD_REPLICA, discard)
+        .post(routes::CHOOSE_REPLICA, disposal::choose)
+        .post(routes::TRASH_REPLICA, disposal::trash)
+        .post(routes::SET_ASIDE_REPLICA, disposal::set_aside)
+        .post(exhausted::ROUTE, exhausted::pause_uploads)
+        .post(routes::REPLICA_TAIL, super::backup::send_tail)
+        .post(routes::RESTORE_REPLICA, super::restore::restore)
         .with_state(replicator)
 }
 
-#[derive(Deserialize)]
-struct LogStreamQuery {
-    volume: VolumeId,
-    from: ServerId,
-}
-
-/// The server that a request is meant for. Earlier releases name none.
-#[derive(Deserialize)]
-struct Recipient {
-    to: Option<ServerId>,
-}
-
-impl Recipient {
-    /// Fails if the request is for another server, whose address this one has taken over. This one
-    /// may have the volume too, or be the sender.
-    fn check(&self, store: &Store) -> Result<(), Problem> {
-        match self.to.filter(|to| *to != store.server()) {
-            Some(to) => Err(Problem::new(Code::Conflict, format!("this is not server {to}"))),
-            None => Ok(()),
-        }
+/// Fails if the request is for another server, whose address this one has taken over. This one may
+/// have the volume too, or be the sender.
+fn check_recipient(store: &Store, to: Option<ServerId>) -> Result<(), Problem> {
+    match to.filter(|to| *to != store.server()) {
+        Some(to) => Err(Problem::new(Code::Conflict, format!("this is not server {to}"))),
+        None => Ok(()),
     }
 }
 
 /// Passes a stream of messages to the volume's writer thread, in order.
 async fn receive_log(
     State(replicator): State<Replicator>,
-    Query(LogStreamQuery { volume: id, from }): Query<LogStreamQuery>,
-    Query(recipient): Query<Recipient>,
+    Query(LogStreamQuery { volume: id, from, to }): Query<LogStreamQuery>,
     body: Body,
 ) -> Result<(), Problem> {
-    recipient.check(&replicator.store)?;
+    check_recipient(&replicator.store, to)?;
     let has_news = AtomicBool::new(false);
     let chunks = body.into_data_stream().inspect(|_| has_news.store(true, Ordering::Relaxed));
     let mut frames = Frames::new(chunks);
@@ -170,12 +158,6 @@ async fn report_progress(
     }
 }
 
-#[derive(Deserialize)]
-struct AheadQuery {
-    volume: VolumeId,
-    len: u64,
-}
-
 async fn receive_ahead(
     State(replicator): State<Replicator>,
     Query(AheadQuery { volume, len }): Query<AheadQuery>,
@@ -190,13 +172,6 @@ async fn receive_ahead(
     }
 }
 
-#[derive(Deserialize)]
-struct VolumeQuery {
-    volume: VolumeId,
-    /// The first key to list.
-    first: Option<NeedleKey>,
-}
-
 pub(super) fn find(store: &Store, id: VolumeId) -> Result<Arc<Volume>, Problem> {
     let gone =
         || Problem::new(Code::VolumeNotFound, format!("volume {id} not found on this server"));
@@ -206,10 +181,9 @@ pub(super) fn find(store: &Store, id: VolumeId) -> Result<Arc<Volume>, Problem> 
 /// The newest epoch that this replica has accepted.
 async fn epoch(
     State(Replicator { store, .. }): State<Replicator>,
-    Query(query): Query<VolumeQuery>,
-    Query(recipient): Query<Recipient>,
+    Query(query): Query<EpochQuery>,
 ) -> Result<Json<Epoch>, Problem> {
-    recipient.check(&store)?;
+    check_recipient(&store, query.to)?;
     Ok(Json(find(&store, query.volume)?.config().epoch))
 }
 
@@ -226,7 +200,7 @@ async fn send_file(
 /// Lists live needles.
 async fn needles(
     State(Replicator { store, .. }): State<Replicator>,
-    Query(VolumeQuery { volume, first }): Query<VolumeQuery>,
+    Query(NeedlesQuery { volume, first }): Query<NeedlesQuery>,
 ) -> Result<Json<CopyNeedles>, Problem> {
     let volume = find(&store, volume)?;
     let (needles, next) = volume.published().needles_from(first);
@@ -236,7 +210,7 @@ async fn needles(
 /// Lists live needles with their metadata. Corrupt ones are skipped: a scrub reports them.
 async fn described(
     State(Replicator { store, .. }): State<Replicator>,
-    Query(VolumeQuery { volume, first }): Query<VolumeQuery>,
+    Query(NeedlesQuery { volume, first }): Query<NeedlesQuery>,
 ) -> Result<Json<DescribedNeedles>, Problem> {
     let volume = find(&store, volume)?;
     let (mut found, mut next) = volume.published().needles_from(first);

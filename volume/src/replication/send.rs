@@ -6,12 +6,18 @@ use std::{io, num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
 use axum::body::Body;
 use bytes::Bytes;
 use dulse_shared::{
-    id::LogIndex,
-    net::{peer::PeerClient, tasks::Tasks},
+    id::{LogIndex, ServerId, VolumeId},
+    net::{
+        peer::PeerClient,
+        route::{self, Post},
+        routes,
+        tasks::Tasks,
+    },
     pacer::Pacer,
-    wire::{Epoch, Neighbour},
+    wire::{Epoch, Neighbour, queries::EpochQuery},
 };
 use futures_util::{StreamExt, future::join_all, stream};
+use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -46,6 +52,17 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The size at which a batch is split into several messages, because the receiver buffers each
 /// message in memory.
 const MESSAGE_BYTES: u64 = 512 << 10;
+
+/// The route that takes a stream of messages for one replica.
+pub(super) const LOG_ROUTE: Post<route::Stream, route::Stream, LogStreamQuery> =
+    Post::new("/replica/log");
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct LogStreamQuery {
+    pub(super) volume: VolumeId,
+    pub(super) from: ServerId,
+    pub(super) to: Option<ServerId>,
+}
 
 /// Runs the replication jobs of all volumes, with one connection per send queue and one per file
 /// transfer.
@@ -129,8 +146,9 @@ impl Replicator {
         let config = volume.config();
         let (others, all) = self.store.neighbours().others(volume);
         let requests = others.iter().map(|other| async move {
-            let path = format!("/replica/epoch?volume={}&to={}", volume.id(), other.server);
-            self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_TIMEOUT).await
+            let route = routes::REPLICA_EPOCH
+                .with(&EpochQuery { volume: volume.id(), to: Some(other.server) });
+            self.peers.fetch(&other.cluster_url, route, CONFIRM_TIMEOUT).await
         });
         let epochs: Vec<Epoch> = join_all(requests).await.into_iter().flatten().collect();
         let newest = epochs.iter().max()?;
@@ -149,7 +167,8 @@ impl Replicator {
             );
             return self.store.note_stuck(volume, to);
         };
-        let path = format!("/replica/log?volume={volume}&from={}&to={to}", self.store.server());
+        let route =
+            LOG_ROUTE.with(&LogStreamQuery { volume, from: self.store.server(), to: Some(to) });
         let replicator = self.clone();
         let sender = OutgoingStream { replicator: self.clone(), queue, records: None, left: None };
         // End the body when the server stops: the connection outlives this task, and would keep the
@@ -160,7 +179,7 @@ impl Replicator {
         let sent = tokio::select! {
             biased;
             () = overflow.cancelled() => Err("the send queue is full".to_owned()),
-            sent = self.peers.stream(&address, &path, body) => sent.map_err(|e| e.to_string()),
+            sent = self.peers.stream(&address, route, body, Duration::MAX) => sent.map(drop).map_err(|e| e.to_string()),
             () = self.stopped() => return,
         };
         if let Err(error) = sent {

@@ -15,14 +15,17 @@ use axum::{
 };
 use dulse_shared::{
     id::{ClusterId, VolumeId},
-    net::peer::PeerError,
+    net::{
+        peer::PeerError,
+        route::{Get, Stream},
+    },
     wire::{
         Code, Epoch, LogReport, Problem, VolumeConfig,
         replicas::ReplicaStatus,
         staging::{StagingOrder, StagingProgress},
     },
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{
@@ -52,7 +55,7 @@ use crate::{
     },
 };
 
-pub(super) const ROUTE: &str = "/replica/committed";
+pub(super) const ROUTE: Get<Stream, CommittedQuery> = Get::new("/replica/committed");
 
 /// The pause after a round that failed, or that left the copy ready.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -269,18 +272,15 @@ impl StagingTask {
         let primary = primary.and_then(|server| self.replicator.store.neighbours().find(server));
         let primary =
             primary.ok_or_else(|| io::Error::other("its primary's address is unknown"))?;
-        let path = format!(
-            "{ROUTE}?volume={}&dat={dat}&idx={idx}&is_paced={is_paced}&zero_fill=true",
-            self.id
-        );
-        download(&self.replicator, &primary.cluster_url, &path).await.map_err(|error| {
-            match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        let query = CommittedQuery { volume: self.id, dat, idx, is_paced, zero_fill: true };
+        download(&self.replicator, &primary.cluster_url, ROUTE.with(&query)).await.map_err(
+            |error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
                 Some(PeerError::Refused { code: Some(Code::NotReady), .. }) => {
                     io::ErrorKind::WouldBlock.into()
                 }
                 _ => error,
-            }
-        })
+            },
+        )
     }
 
     /// Starts again from nothing if a write or a verification has failed, because what the disk has
@@ -352,7 +352,7 @@ impl StagingTask {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct CommittedQuery {
     volume: VolumeId,
     /// The offset from which `.dat` is sent. `idx` is that of `.idx`.

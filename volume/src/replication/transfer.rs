@@ -8,6 +8,7 @@ use bytes::Bytes;
 use dulse_shared::{
     capacity::Work,
     id::{ServerId, VolumeId},
+    net::route::{Get, Stream},
     pacer::Pacer,
     wire::{VolumeConfig, VolumeState},
 };
@@ -99,7 +100,7 @@ pub(super) async fn claim_for_log(
     if config.state != (VolumeState::Repairing { target: me }) || was_member(&config, me) {
         return Ok(());
     }
-    let (snapshot, _) = request(replicator, volume.id(), from, "&snapshot_only=true").await?;
+    let (snapshot, _) = request(replicator, volume.id(), from, Wanted::Snapshot).await?;
     let volume = volume.clone();
     let work = work_of(&config, me);
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
@@ -118,25 +119,31 @@ fn was_member(config: &VolumeConfig, me: ServerId) -> bool {
     config.holders().any(|holder| holder.server == me)
 }
 
+enum Wanted {
+    Snapshot,
+    Files,
+}
+
 /// Requests a volume's files. Returns their snapshot and the stream of their bytes.
 async fn request(
     replicator: &Replicator,
     id: VolumeId,
     from: ServerId,
-    options: &str,
+    wanted: Wanted,
 ) -> io::Result<(Snapshot, Download)> {
     let source = replicator.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
-    let path = format!("/replica/file?volume={id}&pending_rows=true&zero_fill=true{options}");
-    download(replicator, &source.cluster_url, &path).await
+    let snapshot_only = matches!(wanted, Wanted::Snapshot);
+    let query = FileQuery { volume: id, pending_rows: true, snapshot_only, zero_fill: true };
+    download(replicator, &source.cluster_url, ROUTE.with(&query)).await
 }
 
 /// Requests files from another server. Returns their header, and the stream of their bytes.
 pub(super) async fn download<H: DeserializeOwned>(
     replicator: &Replicator,
     address: &str,
-    path: &str,
+    route: Get<Stream>,
 ) -> io::Result<(H, Download)> {
-    let body = replicator.peers.download(address, path).await.map_err(io::Error::other)?;
+    let body = replicator.peers.download(address, route).await.map_err(io::Error::other)?;
     let mut frames = Frames::new(body.into_data_stream());
     let len = frames.take(LEN_BYTES).await?;
     let len = len.as_ref().try_into().map_or(0, u32::from_be_bytes) as usize;
@@ -154,7 +161,7 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     let config = volume.config();
     let epoch = config.epoch;
     let work = work_of(&config, replicator.store.server());
-    let (snapshot, mut frames) = request(replicator, id, from, "").await?;
+    let (snapshot, mut frames) = request(replicator, id, from, Wanted::Files).await?;
     // Imported records have no history, so their replica always seems to need a transfer, even
     // directly after one.
     if volume.installed_in.get() == Some(&epoch) && volume.report().log_end == snapshot.log.end {
@@ -251,7 +258,9 @@ pub(super) async fn receive_file(
     Ok(())
 }
 
-#[derive(Deserialize)]
+pub(super) const ROUTE: Get<Stream, FileQuery> = Get::new("/replica/file");
+
+#[derive(Serialize, Deserialize)]
 pub(super) struct FileQuery {
     pub(super) volume: VolumeId,
     /// Whether the index is to include the uncommitted records.
@@ -264,6 +273,12 @@ pub(super) struct FileQuery {
     /// Whether bad sectors are to be sent as zeros. Otherwise they end the stream with an error.
     #[serde(default)]
     zero_fill: bool,
+}
+
+impl FileQuery {
+    pub(super) fn snapshot_of(volume: VolumeId) -> Self {
+        Self { volume, pending_rows: false, snapshot_only: true, zero_fill: false }
+    }
 }
 
 /// Streams a volume in the form that [`fetch`] reads. A replica, which asks for `pending_rows`,

@@ -9,11 +9,11 @@ use dulse_backup::{directory::BackupWriter, rounds::Published};
 use dulse_client::Client;
 use dulse_shared::{
     eprintln,
+    net::routes,
     process::{Exit, failed},
     size::ByteSize,
     wire::{
         mirror::{MirrorEvent, MirrorReport},
-        route,
         status::{BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem},
     },
 };
@@ -84,7 +84,7 @@ impl Reporter {
         let Some(file_system) = &self.file_system else { return Ok(()) };
         let shared = self
             .client
-            .post_to_the_leader(FileSystem::ROUTE, file_system, CALL_LIMIT)
+            .post_to_the_leader(routes::BACKUP_FILE_SYSTEM, file_system, CALL_LIMIT)
             .await
             .map_err(failed)?;
         let Some(SharedFileSystem { server, reserve_bytes }) = shared else { return Ok(()) };
@@ -204,7 +204,7 @@ impl Reporter {
             expiring: self.expiring.clone(),
         };
         let posted: Result<(), _> =
-            self.client.post_to_the_leader(route::MIRROR, &report, CALL_LIMIT).await;
+            self.client.post_to_the_leader(routes::MIRROR, &report, CALL_LIMIT).await;
         if let Err(error) = posted {
             eprintln!("cannot update the {}'s status: {error}", self.kind.noun());
         }
@@ -220,7 +220,7 @@ impl Reporter {
             ..report
         };
         if let Err(error) =
-            self.client.post_to_the_leader::<_, ()>(BackupReport::ROUTE, &report, CALL_LIMIT).await
+            self.client.post_to_the_leader(routes::BACKUP_REPORT, &report, CALL_LIMIT).await
         {
             eprintln!("note: `dulse status` will not show this backup: {error}");
         }

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::{
-    eprintln,
-    wire::{Code, PREPARE_STOP_ROUTE},
-};
+use dulse_shared::{eprintln, net::routes, wire::Code};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Outcome;
@@ -26,8 +23,9 @@ pub async fn prepare_stop(
     let began = Instant::now();
     let mut last_response_at = began;
     let mut printed = String::new();
+    let server = server.to_owned();
     loop {
-        let call = client.post_to_the_leader(PREPARE_STOP_ROUTE, &server, CALL_LIMIT);
+        let call = client.post_to_the_leader(routes::PREPARE_STOP, &server, CALL_LIMIT);
         let reason = match timeout(LEADERLESS_LIMIT, call).await {
             Ok(Ok(None)) => {
                 eprintln!("{server} may stop now");

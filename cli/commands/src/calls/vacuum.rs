@@ -6,6 +6,7 @@ use dulse_client::{admin::volume_work::WorkProgress, error::ClientError, files::
 use dulse_shared::{
     eprintln,
     id::VolumeId,
+    net::routes,
     plural::counted,
     size::ByteSize,
     terminal::escaped,
@@ -41,9 +42,8 @@ pub async fn vacuum(
 async fn saved_bytes(client: &Client) -> u64 {
     let servers = client.health().await.map(|health| health.servers).unwrap_or_default();
     let alive = servers.iter().filter(|server| server.is_alive());
-    let asked = alive.map(|server| {
-        client.peers().fetch::<Vec<DiskSpace>>(&server.cluster_url, DiskSpace::ROUTE, SPACE_LIMIT)
-    });
+    let asked = alive
+        .map(|server| client.peers().fetch(&server.cluster_url, routes::DISK_SPACE, SPACE_LIMIT));
     let disks = join_all(asked).await.into_iter().flatten().flatten();
     disks.flat_map(|disk| disk.saved_files).map(|(_, bytes)| bytes).sum()
 }

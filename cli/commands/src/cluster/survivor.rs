@@ -13,9 +13,10 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
+        routes,
     },
     process::{Exit, failed},
-    wire::{FeatureLevel, Masters, route},
+    wire::{FeatureLevel, Masters},
 };
 
 const PROBE_LIMIT: Duration = Duration::from_secs(3);
@@ -111,7 +112,7 @@ fn locate(dir: &Path) -> Result<PathBuf, Exit> {
 /// Whether `master` reports that it has no state. False if it is unreachable. Fails if it has state
 /// or returns an error.
 async fn is_empty(peers: &PeerClient, master: &ServerAddress) -> Result<bool, Exit> {
-    let why = match peers.fetch(&master.cluster(), route::MASTERS, PROBE_LIMIT).await {
+    let why = match peers.fetch(&master.cluster(), routes::MASTERS, PROBE_LIMIT).await {
         Ok(Masters { masters }) if masters.is_empty() => {
             eprintln!("master {master} is empty");
             return Ok(true);

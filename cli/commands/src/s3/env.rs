@@ -109,7 +109,7 @@ pub(crate) async fn find_endpoint(
 /// Whether a process serves the S3 port at `gateway`. An accepted connection is no proof, because
 /// the kernel also accepts for a process that hangs.
 async fn responds(http: &PeerClient, gateway: &str) -> bool {
-    match http.fetch::<IgnoredAny>(gateway, "/healthz", RESPONSE_LIMIT).await {
+    match http.fetch_api::<IgnoredAny>(gateway, "/healthz", RESPONSE_LIMIT).await {
         Err(PeerError::Unreachable { source, .. }) => !source.is_connect() && !source.is_timeout(),
         _ => true,
     }

@@ -9,8 +9,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{Fid, VolumeId},
-    net::{peer::PeerClient, tasks::Tasks},
-    wire::PeerLookup,
+    net::{peer::PeerClient, routes, tasks::Tasks},
+    wire::queries::LookupQuery,
 };
 use parking_lot::Mutex;
 
@@ -66,9 +66,9 @@ impl Primaries {
 
     async fn look_up(self: Arc<Self>, volume: VolumeId) {
         let Some(master) = (self.master)() else { return };
-        let path = format!("/lookup?volumeId={volume}&write=true");
+        let route = routes::LOOKUP.with(&LookupQuery { volume, write: true });
         let found = tokio::select! {
-            found = self.peers.fetch::<PeerLookup>(&master, &path, LOOKUP_LIMIT) => found,
+            found = self.peers.fetch(&master, route, LOOKUP_LIMIT) => found,
             () = self.tasks.stopped() => return,
         };
         let locations = found.map(|found| found.locations).unwrap_or_default();

@@ -7,8 +7,13 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 use bytes::Bytes;
 use dulse_shared::{
     id::VolumeId,
-    net::{address::ServerAddress, call::CallClient, peer::PeerClient},
-    wire::{Code, Problem},
+    net::{
+        address::ServerAddress,
+        call::{CallClient, Calls, Encoding},
+        peer::PeerClient,
+        route::Post,
+    },
+    wire::Problem,
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,11 +27,12 @@ use crate::{
     volume_layout::LayoutKey,
 };
 
-/// `POST` an [`AssignCall`] to the leader's cluster port. Returns an [`Assignment`].
-pub(crate) const ASSIGN: &str = "/leader/assign";
+/// The leader's routes for requests that a follower forwards.
+pub const ASSIGN: Calls<AssignCall<'static>, Assignment> =
+    Calls::new("/leader/assign", Encoding::Json, 64 << 10);
+pub(crate) const GROW: Post<GrowCall, Grown> = Post::new("/leader/grow");
 
-/// `POST` a [`GrowCall`] to the leader's cluster port. Returns [`Grown`].
-pub(crate) const GROW: &str = "/leader/grow";
+pub type AssignClient<'a> = CallClient<AssignCall<'a>, Assignment>;
 
 /// The timeout for a forwarded assignment, which can wait up to 25 seconds for a stalled disk.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(27);
@@ -37,7 +43,7 @@ const GROW_LIMIT: Duration = Duration::from_secs(120);
 
 /// An assignment request that a follower forwards to the leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct AssignCall<'a> {
+pub struct AssignCall<'a> {
     pub(crate) request: Cow<'a, AssignRequest>,
     /// Volumes that have just refused a write.
     pub(crate) avoid: Cow<'a, [VolumeId]>,
@@ -70,7 +76,7 @@ pub async fn grow_anywhere(
     peers: &PeerClient,
     call: &GrowCall,
 ) -> Result<Grown, Problem> {
-    at_leader(cluster, peers, GROW, || call.clone(), GROW_LIMIT, || grow(assigner, call)).await
+    at_leader(cluster, peers, GROW, call, GROW_LIMIT, || grow(assigner, call)).await
 }
 
 /// Creates volumes. Fails unless this master is the leader.
@@ -85,7 +91,7 @@ pub(crate) async fn grow(assigner: &Assigner, call: &GrowCall) -> Result<Grown, 
 pub(crate) async fn assign_anywhere(
     cluster: &Cluster,
     assigner: &Assigner,
-    calls: &CallClient,
+    calls: &AssignClient<'_>,
     request: &AssignRequest,
     avoid: &[VolumeId],
 ) -> Result<Assignment, Problem> {
@@ -96,26 +102,18 @@ pub(crate) async fn assign_anywhere(
     route_to_leader(cluster, || assigner.assign(request, avoid), there).await
 }
 
-async fn assign_at(
+async fn assign_at<'a>(
     cluster: &Cluster,
-    calls: &CallClient,
+    calls: &AssignClient<'a>,
     leader: ServerAddress,
-    call: AssignCall<'_>,
+    call: AssignCall<'a>,
 ) -> Result<Assignment, Problem> {
-    let body = serde_json::to_vec(&call).map_err(invalid)?.into();
-    let address = leader.cluster();
-    let response = while_leading(cluster, &leader, calls.call(&address, body, ASSIGN_LIMIT));
-    serde_json::from_slice(&response.await?).map_err(invalid)
+    while_leading(cluster, &leader, calls.call(&leader.cluster(), &call, ASSIGN_LIMIT)).await
 }
 
-/// Serves an assignment that a follower has forwarded. The bodies are JSON, so that they can gain
-/// fields.
+/// Serves an assignment that a follower has forwarded.
 pub(crate) async fn assign_here(assigner: Arc<Assigner>, body: Bytes) -> Result<Bytes, Problem> {
-    let AssignCall { request, avoid } = serde_json::from_slice(&body).map_err(invalid)?;
-    let assignment = assigner.assign(&request, &avoid).await?;
-    Ok(serde_json::to_vec(&assignment).map_err(invalid)?.into())
-}
-
-fn invalid(error: serde_json::Error) -> Problem {
-    Problem::new(Code::Internal, format!("cannot forward the assignment: {error}"))
+    let assign =
+        |AssignCall { request, avoid }| async move { assigner.assign(&request, &avoid).await };
+    ASSIGN.respond(body, assign).await
 }

@@ -5,13 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_catalog::protocol::{self, COMMIT, MAX_REQUEST_BYTES, ROWS, SCAN, unknown_outcome};
+use dulse_catalog::protocol::{
+    self, COMMIT_CALLS, CommitCall, ROWS_CALLS, RowsCall, SCAN_CALLS, unknown_outcome,
+};
 use dulse_shared::{
-    net::{
-        address::ServerAddress,
-        call::{CallClient, decode, encode},
-        peer::PeerClient,
-    },
+    net::{address::ServerAddress, call::CallClient, peer::PeerClient},
     wire::{Code, Commit, Page, Problem, Row, Scan},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -30,16 +28,16 @@ const COMMIT_LIMIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Forwarder {
     cluster: Arc<Cluster>,
-    reads: CallClient,
-    scans: CallClient,
-    commits: CallClient,
+    reads: CallClient<RowsCall<'static>, Vec<Option<Row>>>,
+    scans: CallClient<Scan, Page>,
+    commits: CallClient<CommitCall<'static>, bool>,
 }
 
 impl Forwarder {
     pub(super) fn new(cluster: Arc<Cluster>, peers: PeerClient) -> Self {
-        let reads = CallClient::new(peers.clone(), ROWS);
-        let scans = CallClient::new(peers.clone(), SCAN);
-        Self { cluster, reads, scans, commits: CallClient::new(peers, COMMIT) }
+        let reads = CallClient::new(peers.clone(), ROWS_CALLS);
+        let scans = CallClient::new(peers.clone(), SCAN_CALLS);
+        Self { cluster, reads, scans, commits: CallClient::new(peers, COMMIT_CALLS) }
     }
 
     pub(super) async fn rows(
@@ -47,7 +45,7 @@ impl Forwarder {
         leader: ServerAddress,
         keys: &[String],
     ) -> Result<Vec<Option<Row>>, Problem> {
-        let rows: Vec<_> = self.read(&self.reads, &leader, &keys).await?;
+        let rows: Vec<_> = self.read(&self.reads, &leader, &keys.into()).await?;
         if rows.len() != keys.len() {
             return Err(Problem::new(
                 Code::Internal,
@@ -61,14 +59,14 @@ impl Forwarder {
         self.read(&self.scans, &leader, scan).await
     }
 
-    async fn read<A: DeserializeOwned>(
+    async fn read<Q: Serialize, A: DeserializeOwned>(
         &self,
-        calls: &CallClient,
+        calls: &CallClient<Q, A>,
         leader: &ServerAddress,
-        request: &(impl Serialize + Sync),
+        request: &Q,
     ) -> Result<A, Problem> {
         let address = leader.cluster();
-        let call = calls.call_with(&address, request, MAX_REQUEST_BYTES, READ_LIMIT);
+        let call = calls.call(&address, request, READ_LIMIT);
         while_leading(&self.cluster, leader, call).await
     }
 
@@ -85,12 +83,12 @@ impl Forwarder {
                 forwarding_error(&leader, error)
             }
         };
-        let Commit { expect, expect_none, rows } = commit;
         let address = leader.cluster();
-        let body = encode(&(expect, expect_none, rows))?;
         // A leader that was restarted accepts connections before it serves them. A commit that
         // waits for such a connection was never sent, and can go to the successor.
-        let call = self.commits.call_until(&address, body, COMMIT_LIMIT, leader_change);
-        decode(&call.await.map_err(failed)?).map_err(unknown_outcome)
+        self.commits
+            .call_until(&address, &commit.into(), COMMIT_LIMIT, leader_change)
+            .await
+            .map_err(failed)
     }
 }

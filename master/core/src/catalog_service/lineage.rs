@@ -23,7 +23,7 @@ use dulse_catalog::{
 use dulse_master_raft::raft::Raft;
 use dulse_shared::{
     id::ServerId,
-    net::{peer::PeerClient, tasks::Tasks},
+    net::{peer::PeerClient, routes, tasks::Tasks},
     wire::{
         Code, Commit, FeatureLevel, Incarnation, Lineage, LineageOffer, LineageReply, OUTDATED_KEY,
         Page, Problem, Row, Scan,
@@ -315,7 +315,7 @@ impl VolumeServers for LiveServers<'_> {
             let deadlines = &self.keeper.deadlines;
             let _turn = self.turns.acquire().await;
             let limit = deadlines.limit(run, self.runs());
-            let reply = self.keeper.peers.post(address, LineageOffer::ROUTE, &offer, limit);
+            let reply = self.keeper.peers.post(address, routes::LINEAGE, &offer, limit);
             let log = |error: &_| tracing::debug!("cannot send the S3 catalog's lineage: {error}");
             let reply = reply.await.inspect_err(log).ok();
             deadlines.note(run, matches!(reply, None | Some(LineageReply::Unwritable)));

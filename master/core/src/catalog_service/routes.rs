@@ -6,18 +6,15 @@ use axum::{
     extract::{DefaultBodyLimit, Path, Request, State},
     middleware::{self, Next},
     response::Response,
-    routing::{get, post},
+    routing::get,
 };
 use dulse_catalog::protocol::{
-    CHANGES, CLUSTER, COMMIT, EXPORT, LEVEL, MAX_REQUEST_BYTES, ROWS, SALVAGE, SCAN, Salvage,
+    CHANGES, CLUSTER, COMMIT, COMMIT_CALLS, EXPORT, LEVEL, MAX_REQUEST_BYTES, ROWS, ROWS_CALLS,
+    SALVAGE, SCAN, SCAN_CALLS, Salvage,
 };
 use dulse_shared::{
     id::ClusterId,
-    net::{
-        call::{decode, encode},
-        feature_level::caller_level,
-        json_request::JsonRequest,
-    },
+    net::{feature_level::caller_level, json_request::JsonRequest, route::TypedRouter},
     wire::{Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
 use futures_util::{FutureExt, future::ready};
@@ -30,14 +27,17 @@ impl CatalogService {
     /// Returns the catalog's routes on the cluster port, which followers and gateways call.
     pub fn routes(&self) -> Router {
         Router::new()
-            .route(ROWS, post(rows).get(rows_calls))
-            .route(SCAN, post(scan).get(scan_calls))
-            .route(COMMIT, post(commit).get(commit_calls))
-            .route(EXPORT, get(export))
-            .route(&format!("{CHANGES}/{{segment}}"), get(changes))
-            .route(LEVEL, post(level))
-            .route(CLUSTER, post(cluster))
-            .route(SALVAGE, post(salvage))
+            .post(ROWS, rows)
+            .post(SCAN, scan)
+            .post(COMMIT, commit)
+            .route(ROWS_CALLS.path, get(rows_calls))
+            .route(SCAN_CALLS.path, get(scan_calls))
+            .route(COMMIT_CALLS.path, get(commit_calls))
+            .get(EXPORT, export)
+            .route(CHANGES.join("{segment}").target(), get(changes))
+            .post(LEVEL, level)
+            .post(CLUSTER, cluster)
+            .post(SALVAGE, salvage)
             .route_layer(middleware::from_fn_with_state(self.clone(), refuse_outdated))
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self.clone())
@@ -74,21 +74,20 @@ fn serve_calls<F: Future<Output = Result<Bytes, Problem>> + Send + 'static>(
 }
 
 async fn rows_calls(State(service): State<CatalogService>, request: Request) -> Response {
-    serve_calls(&service, request, |service, body| async move {
-        encode(&service.rows_here(&decode::<Vec<String>>(&body)?).await?)
+    serve_calls(&service, request, |service, body| {
+        ROWS_CALLS.respond(body, |keys| async move { service.rows_here(&keys).await })
     })
 }
 
 async fn scan_calls(State(service): State<CatalogService>, request: Request) -> Response {
-    serve_calls(&service, request, |service, body| async move {
-        encode(&service.scan_here(decode(&body)?).await?)
+    serve_calls(&service, request, |service, body| {
+        SCAN_CALLS.respond(body, |scan| async move { service.scan_here(scan).await })
     })
 }
 
 async fn commit_calls(State(service): State<CatalogService>, request: Request) -> Response {
-    serve_calls(&service, request, |service, body| async move {
-        let (expect, expect_none, rows) = decode(&body)?;
-        encode(&service.commit_here(Commit { expect, expect_none, rows }).await?)
+    serve_calls(&service, request, |service, body| {
+        COMMIT_CALLS.respond(body, |call| async move { service.commit_here(call.into()).await })
     })
 }
 
@@ -124,17 +123,20 @@ async fn changes(
     service.export_here(Some(segment)).await
 }
 
-async fn level(State(service): State<CatalogService>, _: Bytes) -> Answer<FeatureLevel> {
+async fn level(State(service): State<CatalogService>, _: JsonRequest<()>) -> Answer<FeatureLevel> {
     service.require_election()?;
     Ok(Json(service.raft().applied.feature_level()))
 }
 
-async fn cluster(State(service): State<CatalogService>, _: Bytes) -> Answer<ClusterId> {
+async fn cluster(State(service): State<CatalogService>, _: JsonRequest<()>) -> Answer<ClusterId> {
     service.require_election()?;
     dulse_catalog::Catalog::cluster_id(&service).await.map(Json)
 }
 
-async fn salvage(State(service): State<CatalogService>, _: Bytes) -> Answer<Option<Salvage>> {
+async fn salvage(
+    State(service): State<CatalogService>,
+    _: JsonRequest<()>,
+) -> Answer<Option<Salvage>> {
     service.require_election()?;
     service.raft().salvage_catalog().await.map(Json)
 }

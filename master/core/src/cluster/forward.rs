@@ -10,6 +10,7 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
+        route::Post,
     },
     wire::{Code, Problem},
 };
@@ -33,13 +34,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// transferred leadership still responds to the requests that it had accepted.
 const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
 
-/// Calls `here` if this master leads, and otherwise posts `body` to `path` on the leader. Only for
+/// Calls `here` if this master leads, and otherwise posts `body` to `route` on the leader. Only for
 /// requests that are safe to repeat.
 pub async fn at_leader<Q, A, F>(
     cluster: &Cluster,
     peers: &PeerClient,
-    path: &str,
-    body: impl Fn() -> Q,
+    route: Post<Q, A>,
+    body: &Q,
     limit: Duration,
     here: impl Fn() -> F,
 ) -> Result<A, Problem>
@@ -48,9 +49,7 @@ where
     A: DeserializeOwned,
     F: Future<Output = Result<A, Problem>>,
 {
-    let body = &body;
-    let there =
-        |leader| async move { ask_leader(cluster, peers, leader, path, &body(), limit).await };
+    let there = |leader| ask_leader(cluster, peers, leader, route.clone(), body, limit);
     route_to_leader(cluster, here, there).await
 }
 
@@ -60,11 +59,11 @@ pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
     cluster: &Cluster,
     peers: &PeerClient,
     leader: ServerAddress,
-    path: &str,
+    route: Post<Q, A>,
     body: &Q,
     limit: Duration,
 ) -> Result<A, Problem> {
-    while_leading(cluster, &leader, peers.post(&leader.cluster(), path, body, limit)).await
+    while_leading(cluster, &leader, peers.post(&leader.cluster(), route, body, limit)).await
 }
 
 /// Awaits a response for as long as `leader` is the known leader.

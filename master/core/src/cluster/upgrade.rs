@@ -10,7 +10,7 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::ServerId,
-    net::{address::ServerAddress, feature_level::fetch_levels, peer::PeerClient},
+    net::{address::ServerAddress, feature_level::fetch_levels, peer::PeerClient, routes},
     plural::listed,
     wire::{
         Code, FeatureLevel, FinalizedUpgrade, FindingCode, Problem, ServerLevels, VolumeConfig,
@@ -144,12 +144,7 @@ async fn ask_leader(peers: &PeerClient, leader: &ServerAddress) -> Result<(), St
     match levels.supported.cmp(&FeatureLevel::LOWEST) {
         Ordering::Less => Err(waiting(&"upgrade it")),
         Ordering::Equal => {
-            let call = peers.post::<_, FinalizedUpgrade>(
-                &address,
-                FinalizedUpgrade::ROUTE,
-                &(),
-                ASK_LIMIT,
-            );
+            let call = peers.post(&address, routes::FINALIZE_UPGRADE, &(), ASK_LIMIT);
             call.await.map(drop).map_err(|error| {
                 waiting(&format!("upgrade it, and forget no server for this ({error})"))
             })

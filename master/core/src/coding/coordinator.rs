@@ -8,10 +8,11 @@ use std::{sync::Arc, time::Duration};
 use dulse_master_raft::cluster_state::Command;
 use dulse_shared::{
     id::{ClusterId, ServerId},
-    net::peer::PeerClient,
-    wire::{Coding, CodingJobState, CodingOrder, CodingStage, DiscardShards},
+    net::{peer::PeerClient, route::Post, routes},
+    wire::{Coding, CodingJobState, CodingStage, DiscardShards},
 };
 use futures_util::future::join_all;
+use serde::Serialize;
 
 use super::{
     planner::{CodingPlanner, CodingWork},
@@ -166,9 +167,9 @@ impl Coordinator {
             }
         });
         let orders =
-            orders.iter().map(|(server, order)| self.post(*server, CodingOrder::ROUTE, order));
+            orders.iter().map(|(server, order)| self.post(*server, routes::CODING_ORDER, order));
         let discards = discards.into_iter().map(async |(server, shards)| {
-            self.post(server, DiscardShards::ROUTE, &DiscardShards { cluster: id, shards }).await;
+            self.post(server, routes::DISCARD_SHARDS, &DiscardShards { cluster: id, shards }).await;
         });
         tokio::join!(join_all(recodings), join_all(orders), join_all(discards));
         if has_recodings {
@@ -178,11 +179,11 @@ impl Coordinator {
 
     /// Sends a request to a volume server. A failure is only logged, because the next round repeats
     /// the request.
-    async fn post(&self, server: ServerId, route: &str, request: &(impl serde::Serialize + Sync)) {
+    async fn post<Q: Serialize + Sync>(&self, server: ServerId, route: Post<Q, ()>, request: &Q) {
         let address =
             self.cluster.read(|_, topology| Some(topology.server(server)?.cluster_url.clone()));
         let Some(address) = address else { return };
-        if let Err::<(), _>(error) = self.peers.post(&address, route, request, LIMIT).await {
+        if let Err(error) = self.peers.post(&address, route, request, LIMIT).await {
             tracing::debug!("an erasure coding request failed, will retry: {error}");
         }
     }

@@ -7,7 +7,7 @@ use std::{
 
 use dulse_shared::{
     id::{ClusterId, ServerId},
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     wire::{
         CodingPoll, CodingReport, Incarnation, Neighbour,
         coding_poll::{PollQuery, digest},
@@ -62,7 +62,9 @@ impl Poller {
             };
             let poll = CodingPoll { cluster: id, servers, with_replicas };
             let query = PollQuery { known: self.reports.get(&known.server).map(|it| it.0) };
-            let response = peers.post(&known.cluster_url, &query.path(), &poll, LIMIT).await;
+            let response = peers
+                .post(&known.cluster_url, routes::CODING_POLL.with(&query), &poll, LIMIT)
+                .await;
             let report: Option<CodingReport> = response
                 .inspect_err(|error| tracing::debug!("cannot poll for shards: {error}"))
                 .ok()?;

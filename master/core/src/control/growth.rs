@@ -20,9 +20,10 @@ use dulse_shared::{
     id::{ClusterId, VolumeId},
     net::{
         peer::{CallError, PeerClient, PeerError},
+        routes::CREATE_VOLUME,
         tasks::Tasks,
     },
-    wire::{Code, CreateVolume, Member, Problem, VolumeConfig, VolumeReport, route},
+    wire::{Code, CreateVolume, Member, Problem, VolumeConfig, VolumeReport},
 };
 use futures_util::{StreamExt, stream};
 use parking_lot::{Mutex, MutexGuard};
@@ -422,10 +423,9 @@ impl Provisioner {
         let servers = self.cluster.read(|_, topology| neighbours(&config, topology).collect());
         let body = CreateVolume { cluster, config, servers };
         let address = &creation.cluster_url;
-        let path = route::CREATE_VOLUME;
         let mut retries = Backoff::constant(JOIN_ATTEMPTS - 1, JOIN_PAUSE);
         loop {
-            let response = self.peers.post(address, path, &body, CREATE_LIMIT).await;
+            let response = self.peers.post(address, CREATE_VOLUME, &body, CREATE_LIMIT).await;
             let Err(PeerError::Refused { code: Some(Code::NotReady), .. }) = response else {
                 return response;
             };

@@ -15,9 +15,10 @@ use dulse_shared::{
     id::ServerId,
     net::{
         peer::{PeerClient, PeerError},
+        routes,
         tasks::Tasks,
     },
-    wire::{Code, Incarnation, Problem, ServerIdentity, Watch, WatchAnswer, route},
+    wire::{Code, Incarnation, Problem, ServerIdentity, Watch, WatchAnswer},
 };
 use tokio::{sync::Semaphore, time::Instant};
 
@@ -138,7 +139,7 @@ impl Watches {
             if left.is_zero() {
                 return Liveness::Unclear;
             }
-            let found = self.peers.fetch(address, route::IDENTITY, left).await;
+            let found = self.peers.fetch(address, routes::IDENTITY, left).await;
             let liveness = classify(&found, watched);
             if liveness != Liveness::Unclear {
                 return liveness;

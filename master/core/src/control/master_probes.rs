@@ -4,15 +4,14 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
-    net::{address::ServerAddress, peer::PeerClient},
+    net::{address::ServerAddress, peer::PeerClient, route::Get},
     wire::EventKind,
 };
 use futures_util::future::join_all;
 
 use crate::cluster::{Cluster, boards::MasterProbe};
 
-/// `GET` on a master's cluster port. Returns its [`MasterProbe`].
-pub(crate) const PROCESS_ROUTE: &str = "/process";
+pub(crate) const PROCESS_ROUTE: Get<MasterProbe> = Get::new("/process");
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The number of rounds between probes while all masters respond, and nothing suggests a change.
 const ROUNDS_PER_IDLE_PROBE: u64 = 5;

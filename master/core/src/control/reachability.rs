@@ -4,8 +4,8 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
-    net::peer::PeerClient,
-    wire::{Heartbeat, Member, ServerIdentity, route},
+    net::{peer::PeerClient, routes},
+    wire::{Heartbeat, Member, ServerIdentity},
 };
 use futures_util::{StreamExt, future::join, stream};
 use tokio::{net::TcpStream, time::timeout};
@@ -109,7 +109,7 @@ async fn probe(
 ) -> Option<Unreachable> {
     let expected = ServerIdentity { server: member.server, incarnation: member.run };
     let cluster_port = async {
-        match peers.fetch::<ServerIdentity>(cluster_url, route::IDENTITY, limit).await {
+        match peers.fetch(cluster_url, routes::IDENTITY, limit).await {
             Ok(found) if found == expected => None,
             Ok(_) => Some(format!("another server responds at its cluster port {cluster_url}")),
             Err(error) => Some(error.to_string()),

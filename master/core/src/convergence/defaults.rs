@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use dulse_master_raft::cluster_state::desired::{DefaultReplication, DesiredChange};
 use dulse_shared::{
-    net::{address::ServerAddress, peer::PeerClient},
+    net::{address::ServerAddress, peer::PeerClient, route::Get},
     wire::{FindingCode, MasterRole},
 };
 use futures_util::future::join_all;
 
 use crate::cluster::Cluster;
 
-/// `GET` on a master's cluster port. Returns its [`DefaultReplication`].
-pub(crate) const DEFAULT_REPLICATION_ROUTE: &str = "/default-replication";
+pub(crate) const DEFAULT_REPLICATION_ROUTE: Get<DefaultReplication> =
+    Get::new("/default-replication");
 /// The timeout for asking another master for its default replication, which it has in memory.
 const LIMIT: Duration = Duration::from_secs(2);
 

@@ -7,6 +7,7 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
+        route::Post,
     },
     wire::{Code, Problem},
 };
@@ -22,10 +23,10 @@ use crate::{
     control::growth::Provisioner,
 };
 
-/// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`]. With the
-/// query [`ROUTINE_QUERY`], that may be an earlier one.
-pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";
+/// The leader's route for its assessment. With the query [`ROUTINE_QUERY`], that may be an earlier one.
+pub(crate) const ASSESSMENT_ROUTE: Post<(), Assessment> = Post::new("/leader/assessment");
 pub(crate) const ROUTINE_QUERY: &str = "routine";
+const ROUTINE_ASSESSMENT_ROUTE: Post<(), Assessment> = Post::new("/leader/assessment?routine");
 /// The timeout for fetching the leader's assessment. Together with a probe of the other masters, it
 /// stays within the three seconds that commands wait.
 const LIMIT: Duration = Duration::from_millis(1_500);
@@ -61,8 +62,8 @@ impl Assessor {
         self.obtain(ASSESSMENT_ROUTE).await
     }
 
-    /// Computes the assessment, or fetches it from `path` on the leader.
-    async fn obtain(&self, path: &str) -> Arc<Assessment> {
+    /// Computes the assessment, or fetches it from `route` on the leader.
+    async fn obtain(&self, route: Post<(), Assessment>) -> Arc<Assessment> {
         if let Ok(assessment) = self.as_leader() {
             return assessment;
         }
@@ -70,7 +71,7 @@ impl Assessor {
         let is_empty = self.cluster.cluster_id().is_err() && !self.cluster.log.is_elected();
         let can_relay = is_empty || self.cluster.log.why_leaderless().is_none();
         let assessment = match self.cluster.log.leadership().leader {
-            Some(leader) if can_relay => self.relay(leader, path).await,
+            Some(leader) if can_relay => self.relay(leader, route).await,
             _ => self.alone(&self.cluster.log.reachable_masters().await),
         };
         let assessment = Arc::new(assessment.unless_premature(&self.cluster));
@@ -136,18 +137,17 @@ impl Assessor {
 
     /// Keeps [`Assessor::latest`] fresh on a follower.
     pub(crate) async fn keep_relaying(self: Arc<Self>) {
-        let path = format!("{ASSESSMENT_ROUTE}?{ROUTINE_QUERY}");
         loop {
             tokio::time::sleep(self.cluster.clock.until_tick(RELAY_INTERVAL)).await;
             if !self.cluster.log.leads() {
-                self.obtain(&path).await;
+                self.obtain(ROUTINE_ASSESSMENT_ROUTE).await;
             }
         }
     }
 
-    async fn relay(&self, leader: ServerAddress, path: &str) -> Assessment {
+    async fn relay(&self, leader: ServerAddress, route: Post<(), Assessment>) -> Assessment {
         let address = leader.cluster();
-        match self.peers.post::<_, Assessment>(&address, path, &(), LIMIT).await {
+        match self.peers.post(&address, route, &(), LIMIT).await {
             Ok(mut assessment) => {
                 let own = self.cluster.log.masters().into_iter().find(|master| master.is_this_one);
                 for master in &mut assessment.masters {

@@ -10,20 +10,22 @@ use axum::{
     },
     http::{HeaderMap, Uri},
     response::Response,
-    routing::{any, delete, get, post},
+    routing::{any, delete, get},
 };
 use dulse_master_raft::cluster_state::desired::DefaultReplication;
 use dulse_shared::{
     net::{
         address::ServerAddress,
         call::serve_calls,
-        feature_level::caller_level,
+        feature_level::{LEVELS, caller_level},
         gateway::{gateway_routes, trusted_routes},
         json_request::JsonRequest,
+        route::TypedRouter,
+        routes,
     },
     wire::{
         Code, FeatureLevel, GatewayOrders, GatewayReport, Masters, Problem, ServerLevels, Watch,
-        WatchAnswer, route,
+        WatchAnswer,
     },
 };
 use futures_util::FutureExt;
@@ -52,20 +54,20 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
         .route("/cluster/health", get(super::health::cluster_health))
         .route("/{fid}", delete(fid_writes::relay).put(fid_writes::relay));
     let heartbeats = Router::new()
-        .route(dulse_shared::net::heartbeat::ROUTE, post(heartbeat))
+        .post(routes::HEARTBEAT, heartbeat)
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
-        .route(ASSIGN, get(assign_calls))
-        .route(GROW, post(grow))
-        .route(ASSESSMENT_ROUTE, post(assessment))
-        .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
-        .route(route::MASTERS, get(masters))
-        .route(ServerLevels::ROUTE, get(levels))
-        .route(PROCESS_ROUTE, get(process))
-        .route(GatewayReport::ROUTE, post(gateway_report))
-        .route("/watch", get(watch))
-        .route("/lookup", get(lookup::lookup_for_peer))
-        .route(route::VOLUME_SERVERS, get(lookup::volume_servers))
+        .route(ASSIGN.path, get(assign_calls))
+        .post(GROW, grow)
+        .post(ASSESSMENT_ROUTE, assessment)
+        .get(DEFAULT_REPLICATION_ROUTE, default_replication)
+        .get(routes::MASTERS, masters)
+        .get(LEVELS, levels)
+        .get(PROCESS_ROUTE, process)
+        .post(routes::GATEWAY_REPORT, gateway_report)
+        .get(routes::WATCH, watch)
+        .get(routes::LOOKUP, lookup::lookup_for_peer)
+        .get(routes::VOLUME_SERVERS, lookup::volume_servers)
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
         .merge(administration)
         .merge(heartbeats)
@@ -77,7 +79,7 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
 async fn assign_calls(State(state): State<HttpState>, request: Request) -> Response {
     let assigner = state.assigner.clone();
     let handler = move |body| forward::assign_here(assigner.clone(), body).boxed();
-    serve_calls(request, MAX_SMALL_BYTES, &state.tasks, Arc::new(handler))
+    serve_calls(request, ASSIGN.max_request_bytes, &state.tasks, Arc::new(handler))
 }
 
 /// Serves a request to create volumes that a follower has forwarded.

@@ -5,21 +5,22 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     Json, Router,
     body::Body,
-    extract::{Request, State},
+    extract::{Query, Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts, uri::PathAndQuery},
     response::Response,
-    routing::get,
 };
 use dulse_shared::{
     id::{Fid, VolumeId},
     net::{
         gateway::Caller,
         public_url::{HOST_PLACEHOLDER, direct_address, is_proxy_location, with_host},
+        route::TypedRouter,
+        routes,
         token::{TokenKeys, bearer},
     },
     wire::{
         Code, DownloadLinkResponse, Epoch, FindingCode, Location, LookupResponse, Neighbour,
-        PeerLocation, PeerLookup, Problem, route,
+        PeerLocation, PeerLookup, Problem, queries::LookupQuery,
     },
 };
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -100,12 +101,10 @@ pub(super) async fn lookup(State(state): State<HttpState>, request: Request) -> 
 /// Locates `volumeId` for a volume server that forwards a request. With `write`, the primary comes first.
 pub(super) async fn lookup_for_peer(
     State(state): State<HttpState>,
-    uri: Uri,
+    Query(LookupQuery { volume: id, write }): Query<LookupQuery>,
 ) -> JsonReply<PeerLookup> {
-    let params = Params::from_query(uri.query());
-    let id = volume_of(subject(&params)?)?;
     let mut locations = peer_locations(&state.cluster, id).await?;
-    if !params.flag("write")? {
+    if !write {
         locations.shuffle(&mut rand::rng());
     }
     Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
@@ -144,15 +143,14 @@ fn token_for(state: &HttpState, head: &Parts, params: &Params) -> Result<String,
     Ok(key.sign(fid, state.cluster.clock.wall_secs()))
 }
 
-/// Returns the router for [`route::DETOUR`], where a gateway asks whether to restart an upload to a
+/// Returns the router for [`routes::DETOUR`], where a gateway asks whether to restart an upload to a
 /// stalled volume elsewhere.
 pub fn detour_route() -> Router<HttpState> {
-    Router::new().route(route::DETOUR, get(detour))
+    Router::new().get(routes::DETOUR, detour)
 }
 
-async fn detour(State(state): State<HttpState>, uri: Uri) -> JsonReply<bool> {
-    let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
-    Ok(Json(has_detour(&state.cluster, id, &LocationFilter::default())))
+async fn detour(State(state): State<HttpState>, Query(query): Query<LookupQuery>) -> Json<bool> {
+    Json(has_detour(&state.cluster, query.volume, &LocationFilter::default()))
 }
 
 /// Lists all volume servers, including dead ones. Volume servers use the list to search each other

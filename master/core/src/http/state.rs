@@ -11,7 +11,6 @@ use dulse_shared::{
     id::{NeedleKey, ReplicaPlacement, VolumeId},
     net::{
         admin_key::AdminKey,
-        call::CallClient,
         gateway::{Caller, PLAIN_KEY_BIT, fid_api_closed},
         metrics::Metrics,
         peer::PeerClient,
@@ -23,7 +22,10 @@ use dulse_shared::{
 
 use super::relay::Relay;
 use crate::{
-    assign::{AssignRequest, Assigner, Assignment, forward::assign_anywhere},
+    assign::{
+        AssignRequest, Assigner, Assignment,
+        forward::{AssignClient, assign_anywhere},
+    },
     cluster::Cluster,
     coding::coding_status,
     control::liveness::Watches,
@@ -38,7 +40,7 @@ pub struct HandlerContext {
     pub cluster: Arc<Cluster>,
     pub assigner: Arc<Assigner>,
     /// The client that forwards assignments to the leader.
-    pub assignments: CallClient,
+    pub assignments: AssignClient<'static>,
     pub assessor: Arc<Assessor>,
     pub relay: Relay,
     pub peers: PeerClient,

@@ -17,6 +17,7 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
+        route::Get,
     },
     wire::{FindingCode, bounded_sentence, pending_copies::stall_limit},
 };
@@ -146,14 +147,17 @@ async fn reports(
     join_all(asked).await.into_iter().flatten().collect()
 }
 
+pub(super) const CATALOG_REPORT: Get<MasterHealthReport, rpc::TargetQuery> =
+    Get::new("/raft/catalog-report");
+
 /// Fetches another master's report on its catalog and disk.
 pub(super) async fn ask(
     client: &PeerClient,
     node: NodeId,
     address: &ServerAddress,
 ) -> Result<MasterHealthReport, PeerError> {
-    let path = format!("{}?node={node}", rpc::CATALOG_REPORT);
-    client.fetch(&address.cluster(), &path, REPORT_LIMIT).await
+    let route = CATALOG_REPORT.with(&rpc::TargetQuery { node: Some(node) });
+    client.fetch(&address.cluster(), route, REPORT_LIMIT).await
 }
 
 /// Transfers leadership to a healthy follower if this master's catalog is damaged. If there is

@@ -11,12 +11,16 @@ use dulse_master_core::{
 use dulse_master_raft::finding::named;
 use dulse_shared::{
     id::VolumeId,
-    net::peer::PeerClient,
+    net::{
+        peer::PeerClient,
+        route::{Get, Post},
+        routes,
+    },
     plural::counted,
     size::ByteSize,
     wire::{
-        Code, JobPhase, JobReport, Problem, VolumeJob, VolumeReport, VolumeScrub, VolumeVacuum,
-        route,
+        Code, JobPhase, JobReport, Problem, StartScrub, StartVacuum, VolumeJob, VolumeReport,
+        VolumeScrub, VolumeVacuum, queries::JobQuery,
     },
 };
 use futures_util::future::{join_all, try_join_all};
@@ -31,7 +35,11 @@ const MAX_LISTED: usize = 100;
 
 /// A server's report on one volume's job.
 pub(super) trait Job: DeserializeOwned + Send {
-    const ROUTE: &'static str;
+    /// The request that starts such jobs.
+    type Start: Serialize + Sync;
+
+    const START: Post<Self::Start, JobReport<Self>>;
+    const REPORT: Get<JobReport<Self>, JobQuery>;
 
     fn job(&self) -> &VolumeJob;
     fn failure(&self) -> Option<String>;
@@ -44,7 +52,10 @@ pub(super) trait Job: DeserializeOwned + Send {
 }
 
 impl Job for VolumeScrub {
-    const ROUTE: &'static str = route::SCRUB;
+    type Start = StartScrub;
+
+    const START: Post<StartScrub, JobReport<Self>> = routes::START_SCRUB;
+    const REPORT: Get<JobReport<Self>, JobQuery> = routes::SCRUB_REPORT;
 
     fn job(&self) -> &VolumeJob {
         &self.job
@@ -76,7 +87,10 @@ fn corrupt_records(scrub: &VolumeScrub) -> u64 {
 }
 
 impl Job for VolumeVacuum {
-    const ROUTE: &'static str = route::VACUUM;
+    type Start = StartVacuum;
+
+    const START: Post<StartVacuum, JobReport<Self>> = routes::START_VACUUM;
+    const REPORT: Get<JobReport<Self>, JobQuery> = routes::VACUUM_REPORT;
 
     fn job(&self) -> &VolumeJob {
         &self.job
@@ -194,11 +208,10 @@ pub(super) async fn start<J: Job>(
     cluster: &Cluster,
     peers: &PeerClient,
     volume: Option<VolumeId>,
-    request: &(impl Serialize + Sync),
+    request: &J::Start,
 ) -> Result<ActionOutcome, Problem> {
     let Targets { servers, skipped, .. } = targets(cluster, volume)?;
-    let calls =
-        servers.iter().map(|(_, at)| peers.post::<_, JobReport<J>>(at, J::ROUTE, request, LIMIT));
+    let calls = servers.iter().map(|(_, at)| peers.post(at, J::START, request, LIMIT));
     let responses = join_all(calls).await;
     let mut ticket = Ticket { skipped, ..Ticket::default() };
     let mut left = 0;
@@ -280,7 +293,7 @@ async fn fetch<J: Job>(
             .then(|| server.cluster_url.clone())
     });
     let Some(address) = address else { return Ok(Vec::new()) };
-    match peers.fetch::<JobReport<J>>(&address, J::ROUTE, LIMIT).await {
+    match peers.fetch(&address, J::REPORT.with(&JobQuery { volume: None }), LIMIT).await {
         Ok(report) => Ok(report.volumes),
         Err(error) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
     }

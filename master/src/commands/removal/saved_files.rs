@@ -6,7 +6,7 @@ use dulse_master_core::cluster::Cluster;
 use dulse_master_raft::finding::named;
 use dulse_shared::{
     id::ServerId,
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     wire::{
         VolumeConfig,
         undelete::{CopySavedFiles, SavedFilesCopied},
@@ -32,7 +32,7 @@ pub(super) async fn copy_saved_files(
 ) -> Copying {
     let (drained, request) = plan(cluster, servers);
     let asked =
-        drained.iter().map(|it| peers.post(it, CopySavedFiles::ROUTE, &request, CALL_LIMIT));
+        drained.iter().map(|it| peers.post(it, routes::COPY_SAVED_FILES, &request, CALL_LIMIT));
     let mut volumes = Vec::new();
     let mut failure = None;
     for response in join_all(asked).await {

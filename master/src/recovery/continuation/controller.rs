@@ -13,8 +13,8 @@ use dulse_master_raft::{
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
-    net::{peer::PeerClient, tasks::Tasks},
-    wire::{Code, CopiesChanged, HeldVolumes, Incarnation, LEASE, Problem, WithSettings, route},
+    net::{peer::PeerClient, routes, tasks::Tasks},
+    wire::{Code, CopiesChanged, HeldVolumes, Incarnation, LEASE, Problem, WithSettings},
 };
 use futures_util::future::join_all;
 
@@ -92,7 +92,7 @@ impl Controller {
             topology.alive().map(|it| (it.url.clone(), it.cluster_url.clone())).collect()
         });
         let asked = servers.into_iter().map(|(url, address)| async move {
-            let held = self.peers.fetch(&address, route::VOLUMES, HELD_LIMIT).await;
+            let held = self.peers.fetch(&address, routes::VOLUMES, HELD_LIMIT).await;
             let why = match held {
                 Ok(WithSettings { message, timeline: stored, .. }) if stored == timeline => {
                     return Ok((url, message));

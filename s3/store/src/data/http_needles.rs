@@ -14,11 +14,12 @@ use dulse_shared::{
     id::{Fid, VolumeId},
     net::{
         gateway::LocalVolumes,
+        routes,
         server::Answer,
         stored_gzip::{GZIP_TABLE, SOURCE_ETAG, WANTS_STORED},
         token::{Claim, TokenKeys},
     },
-    wire::{AssignResponse, Code, Problem, ProblemBody, route},
+    wire::{AssignResponse, Code, Problem, ProblemBody, queries::LookupQuery},
 };
 use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header, request::Builder};
@@ -71,7 +72,8 @@ pub struct HttpNeedles {
 
 impl HttpNeedles {
     async fn has_detour(&self, volume: VolumeId) -> Result<bool> {
-        let request = Request::get(format!("{}?volumeId={volume}", route::DETOUR));
+        let route = routes::DETOUR.with(&LookupQuery { volume, write: false });
+        let request = Request::get(route.target());
         json(send(&*self.master, request).await?).await
     }
 

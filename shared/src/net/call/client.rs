@@ -5,12 +5,9 @@
 //! it. The calls already on that connection still finish. The same happens when the server's name
 //! moves to another address.
 
-use std::{collections::HashMap, future::pending, io, pin::pin, sync::Arc, time::Duration};
+use std::{collections::HashMap, io, pin::pin, sync::Arc, time::Duration};
 
-use crate::{
-    net::peer::{CallError, PeerClient, PeerError, Resolution},
-    wire::{Code, Problem},
-};
+use crate::net::peer::{CallError, PeerClient, PeerError, Resolution};
 use axum::{
     body::Body,
     http::{Request, header},
@@ -23,14 +20,13 @@ use futures_util::{
 };
 use hyper::upgrade::{self, Upgraded};
 use parking_lot::{Mutex, RwLock};
-use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     runtime::{self, Handle},
     sync::{mpsc, oneshot},
     time::timeout,
 };
 
-use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader, decode, encode};
+use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader};
 
 /// The maximum number of calls that wait to be written to a connection. Further callers wait for a
 /// free slot.
@@ -39,9 +35,9 @@ const UPGRADE_LIMIT: Duration = Duration::from_secs(5);
 
 type CallResult = Result<Bytes, PeerError>;
 
-/// A client that makes framed calls to one route, on any server.
+/// Sends the encoded calls of one route, to any server.
 #[derive(Debug)]
-pub struct CallClient {
+pub(super) struct FrameClient {
     peers: PeerClient,
     path: &'static str,
     /// The open connections, by runtime and by the server's cluster address.
@@ -82,51 +78,17 @@ enum CallOutcome {
     NotExecuted,
 }
 
-impl CallClient {
-    pub fn new(peers: PeerClient, path: &'static str) -> Self {
+impl FrameClient {
+    pub(super) fn new(peers: PeerClient, path: &'static str) -> Self {
         Self { peers, path, connections: RwLock::default() }
     }
 
+    pub(super) fn url(&self, address: &str) -> String {
+        self.peers.url(address, self.path)
+    }
+
     /// Sends a call to the server at `address`, and returns the response body.
-    /// Errors have the same meaning as for an HTTP request.
-    pub fn call<'a>(
-        &'a self,
-        address: &'a str,
-        body: Bytes,
-        limit: Duration,
-    ) -> BoxFuture<'a, CallResult> {
-        self.call_until(address, body, limit, pending())
-    }
-
-    /// Sends `message` as a call, and decodes the response. A call above `max_bytes` is not sent,
-    /// because the server would close the connection, which other calls share.
-    pub async fn call_with<A: DeserializeOwned>(
-        &self,
-        address: &str,
-        message: &(impl Serialize + Sync),
-        max_bytes: usize,
-        limit: Duration,
-    ) -> Result<A, PeerError> {
-        let url = || self.peers.url(address, self.path);
-        let refuse = |Problem { code, message }| PeerError::Refused {
-            url: url(),
-            status: code.status(),
-            code: Some(code),
-            message,
-        };
-        let body = encode(message).map_err(refuse)?;
-        if body.len() > max_bytes {
-            let message = format!("the request exceeds the limit of {max_bytes} bytes");
-            return Err(refuse(Problem::new(Code::TooLarge, message)));
-        }
-        let response = self.call(address, body, limit).await?;
-        decode(&response)
-            .map_err(|problem| PeerError::Unreadable { url: url(), reason: problem.message })
-    }
-
-    /// Like [`Self::call`], but abandons the call when `interruption` yields a reason. The error is
-    /// a connection error if the connection was still opening, because nothing was sent then.
-    pub fn call_until<'a>(
+    pub(super) fn call_until<'a>(
         &'a self,
         address: &'a str,
         body: Bytes,
@@ -215,7 +177,7 @@ impl CallClient {
 }
 
 struct AbandonGuard<'a> {
-    client: &'a CallClient,
+    client: &'a FrameClient,
     /// The connection to take out of use if the call is abandoned. `None` once the call has its
     /// outcome.
     link: Option<&'a Arc<ConnectionHandle>>,

@@ -88,14 +88,13 @@ impl Encoder<Frame> for FrameCodec {
     }
 }
 
-/// Encodes a message as the body of a frame. The message must serialize every field, whatever its
-/// value, because the encoding has no field names.
-pub fn encode(message: &(impl Serialize + ?Sized)) -> Result<Bytes, Problem> {
+/// Encodes a message without field names.
+pub(super) fn encode(message: &(impl Serialize + ?Sized)) -> Result<Bytes, Problem> {
     let failed = |error| Problem::new(Code::Internal, format!("cannot encode a message: {error}"));
     postcard::to_vec(message).map(Bytes::from).map_err(failed)
 }
 
-pub fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
+pub(super) fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
     let cause = match postcard::take_from_bytes(body) {
         Ok((message, [])) => return Ok(message),
         Ok(_) => "it has trailing bytes".to_owned(),

@@ -8,10 +8,10 @@
 
 mod client;
 mod frame;
+mod route;
 mod server;
 #[cfg(test)]
 mod tests;
 
-pub use client::CallClient;
-pub use frame::{decode, encode};
+pub use route::{CallClient, Calls, Encoding};
 pub use server::serve_calls;

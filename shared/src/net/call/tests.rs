@@ -24,8 +24,8 @@ use tokio::sync::Notify;
 use tokio_util::codec::{Decoder, Encoder};
 
 use super::{
-    CallClient, decode, encode,
-    frame::{Frame, FrameCodec, Head},
+    client::FrameClient,
+    frame::{Frame, FrameCodec, Head, decode, encode},
     serve_calls,
 };
 
@@ -56,7 +56,7 @@ struct Pair {
     echo: Arc<Echo>,
     address: String,
     tasks: Tasks,
-    client: CallClient,
+    client: FrameClient,
 }
 
 impl Pair {
@@ -75,11 +75,11 @@ impl Pair {
         let requests = RequestMetrics::register(&Metrics::default(), "test");
         let routes = Router::new().route("/echo", get(upgrade));
         port.serve_cluster(routes, requests, Clock::System, &tasks);
-        Self { echo, address, tasks, client: CallClient::new(PeerClient::new(None), called_path) }
+        Self { echo, address, tasks, client: FrameClient::new(PeerClient::new(None), called_path) }
     }
 
     async fn call(&self, body: impl Into<Bytes>) -> Result<Bytes, PeerError> {
-        self.client.call(&self.address, body.into(), LIMIT).await
+        self.client.call_until(&self.address, body.into(), LIMIT, std::future::pending()).await
     }
 }
 

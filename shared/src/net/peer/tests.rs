@@ -17,6 +17,7 @@ use crate::{
         listening::Listening,
         metrics::{Metrics, RequestMetrics},
         port::Port,
+        route::Post,
         tasks::Tasks,
     },
     wire::Code,
@@ -46,7 +47,7 @@ async fn listen(identity: Option<&ClusterIdentity>, tasks: &Tasks) -> String {
 }
 
 async fn hello(identity: Option<&ClusterIdentity>, address: &str) -> Result<String, PeerError> {
-    PeerClient::new(identity).fetch(address, "/hello", LIMIT).await
+    PeerClient::new(identity).fetch_api(address, "/hello", LIMIT).await
 }
 
 fn distrust(answer: Result<String, PeerError>) -> Option<Distrust> {
@@ -65,10 +66,11 @@ async fn members_of_one_cluster_can_call_each_other() {
         let client = PeerClient::new(ours.as_ref());
         let body = json!({"n": "x".repeat(1 << 20)});
         for _ in 0..3 {
-            let answer: Value = client.post(&address, "/echo", &body, LIMIT).await.unwrap();
+            let answer: Value =
+                client.post(&address, Post::new("/echo"), &body, LIMIT).await.unwrap();
             assert_eq!(answer, body);
         }
-        let error = client.fetch::<String>(&address, "/nowhere", LIMIT).await.unwrap_err();
+        let error = client.fetch_api::<String>(&address, "/nowhere", LIMIT).await.unwrap_err();
         let PeerError::Refused { status: 404, code: Some(Code::NoRoute), .. } = error else {
             panic!("{error}");
         };
@@ -99,7 +101,8 @@ async fn a_caller_whose_certificate_is_refused_late_learns_why() {
     for caller in [foreign, nobody] {
         let client = PeerClient::new(Some(&caller));
         for length in (0..20).map(|n| n * 10_000) {
-            let answer = client.post(&address, "/echo", &"x".repeat(length), LIMIT).await;
+            let answer =
+                client.post(&address, Post::new("/echo"), &"x".repeat(length), LIMIT).await;
             assert_eq!(distrust(answer), Some(Distrust::OtherSecret), "{length}");
         }
     }
@@ -113,7 +116,7 @@ async fn a_refused_connection_is_distinguished_from_a_timeout() {
     for identity in [Some(&identity), None] {
         let client = PeerClient::new(identity);
         let limit = Duration::from_millis(50);
-        let silent = client.fetch::<String>(&address, "/hello", limit).await.unwrap_err();
+        let silent = client.fetch_api::<String>(&address, "/hello", limit).await.unwrap_err();
         let PeerError::Unreachable { source, .. } = silent else { panic!("{silent}") };
         assert!(source.is_timeout() && !source.is_connect(), "{source}");
     }

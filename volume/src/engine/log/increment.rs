@@ -9,9 +9,10 @@ use std::{cell::Cell, io, ops::Range, sync::Arc};
 
 use dulse_shared::{
     id::LogIndex,
-    wire::mirror::{ENDING_BYTES, KnownCopy, RowsHeader, TailCursor, TailHeader, TailRequest},
+    wire::mirror::{
+        ENDING_BYTES, KnownCopy, RowsHeader, TailCursor, TailHeader, TailRequest, Tolerance,
+    },
 };
-use serde::Deserialize;
 
 use super::{
     index_file::{load_rows, surviving_rows},
@@ -23,16 +24,6 @@ use crate::{
     engine::{records::Scanner, volume::Volume, wear::zero_filled},
     format::{IndexRow, Version, record_len},
 };
-
-/// What a backup accepts besides intact bytes.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Tolerance {
-    /// Whether bad sectors are sent as zeros.
-    pub(crate) zeros: bool,
-    /// Whether new records are followed by their index rows, which lead past the corrupt ones.
-    pub(crate) rows: bool,
-}
 
 /// The response to a backup's request for a volume's new data: a header, and the file ranges to
 /// send.

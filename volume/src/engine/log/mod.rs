@@ -58,7 +58,7 @@ pub(in crate::engine) use self::{
 };
 pub(crate) use self::{
     follow::{LogGap, LogPage, LogPosition, follow},
-    increment::{Committed, Increment, Tolerance},
+    increment::{Committed, Increment},
     index_file::surviving_rows,
     period::begin_period,
     progress::report_receiving,

@@ -12,8 +12,8 @@ use axum::{
 };
 use dulse_shared::{
     id::VolumeId,
-    net::{gateway::fid_api_closed, token::bearer_in},
-    wire::{Code, Inventory, Problem, route},
+    net::{gateway::fid_api_closed, routes, token::bearer_in},
+    wire::{Code, Inventory, Problem},
 };
 use serde_json::json;
 
@@ -79,7 +79,7 @@ fn admit(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
 async fn list_volumes(state: &PublicPort) -> Result<Response, Problem> {
     let peers = &state.settings.links.peers;
     for master in state.settings.masters.reachable() {
-        let response = peers.post(&master.cluster(), route::INVENTORY, &(), INVENTORY_LIMIT).await;
+        let response = peers.post(&master.cluster(), routes::INVENTORY, &(), INVENTORY_LIMIT).await;
         let Ok(Inventory { volumes, unknown, .. }) = response else { continue };
         if !unknown.is_empty() {
             let message =

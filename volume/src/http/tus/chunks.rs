@@ -113,7 +113,7 @@ async fn assign(upload: &Upload, max_bytes: u64) -> Result<Fid, Problem> {
     let path = format!("{GATEWAY_PREFIX}/dir/assign?{query}");
     let mut cause = "no master is reachable".to_owned();
     for master in settings.masters.reachable() {
-        match settings.links.peers.fetch(&master.cluster(), &path, ASSIGN_LIMIT).await {
+        match settings.links.peers.fetch_api(&master.cluster(), &path, ASSIGN_LIMIT).await {
             Ok(AssignResponse { fid, .. }) => return Ok(fid),
             Err(PeerError::Refused { code: Some(Code::NoLeader), message, .. }) => cause = message,
             Err(PeerError::Refused { message, .. }) => {

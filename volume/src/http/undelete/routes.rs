@@ -5,14 +5,13 @@ use std::{collections::BTreeMap, io};
 use axum::{
     Json, Router,
     body::Body,
-    extract::State,
-    http::Uri,
-    routing::{get, post},
+    extract::{Query, State},
 };
 use dulse_shared::{
-    net::json_request::JsonRequest,
+    net::{json_request::JsonRequest, route::TypedRouter, routes},
     wire::{
         Code, Problem,
+        queries::SearchQuery,
         undelete::{DiskSpace, RecordLapse, Search, Undelete},
     },
 };
@@ -20,28 +19,27 @@ use dulse_shared::{
 use super::{restore::restore, search::search};
 use crate::{
     disk::{OpenMode, SavedFile},
-    http::{json_lines::JsonLines, query::Query, state::PublicPort},
+    http::{json_lines::JsonLines, state::PublicPort},
     io::blocking::on_blocking_pool,
     store::Store,
 };
 
 pub(crate) fn routes(gateway_port: PublicPort) -> Router {
     Router::new()
-        .route(Search::ROUTE, post(start_search))
-        .route(Undelete::ROUTE, post(undelete))
-        .route(DiskSpace::ROUTE, get(space))
-        .route(RecordLapse::ROUTE, post(record_lapse))
+        .post(routes::SEARCH, start_search)
+        .post(routes::UNDELETE, undelete)
+        .get(routes::DISK_SPACE, space)
+        .post(routes::RECORD_LAPSE, record_lapse)
         .with_state(gateway_port)
 }
 
 async fn start_search(
     State(port): State<PublicPort>,
-    uri: Uri,
+    Query(SearchQuery { large: only_large }): Query<SearchQuery>,
     JsonRequest(request): JsonRequest<Search>,
 ) -> Result<Body, Problem> {
     let store = port.settings.store;
     store.level().active().require_lowest()?;
-    let only_large = Query::new(uri.query()).is_true("large");
     Ok(JsonLines::body(port.settings.tasks, move |lines| {
         search(&store, request, only_large, lines)
     }))

@@ -8,9 +8,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    id::VolumeId,
+    net::route::{self, Post},
+    wire::{Code, Problem},
+};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
@@ -21,7 +26,8 @@ use crate::{
 
 /// The route to which the primary posts upload data, with the `volume` and the data's maximum `len`
 /// in the query.
-pub(crate) const ROUTE: &str = "/replica/buffer";
+pub(crate) const ROUTE: Post<route::Stream, route::Stream, AheadQuery> =
+    Post::new("/replica/buffer");
 /// The response header with the buffer's id.
 pub(super) const ID_HEADER: &str = "dulse-buffer";
 /// How long a member keeps a complete buffer.
@@ -33,6 +39,12 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The free space that a member requires for a buffer, as a multiple of the upload's size. A slow
 /// client may hold a spool for long, and this server cannot evict it, so only spare space is used.
 const SPARE_SPACE_FACTOR: u64 = 8;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct AheadQuery {
+    pub(crate) volume: VolumeId,
+    pub(crate) len: u64,
+}
 
 /// A member's buffers of data that was sent ahead, by id. Ids are random, so an id from an earlier
 /// run never names a buffer of this one.

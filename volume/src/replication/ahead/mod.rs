@@ -22,6 +22,6 @@ mod upload;
 
 pub(crate) use self::upload::SendAhead;
 pub(super) use self::{
-    buffers::{Buffers, ROUTE},
+    buffers::{AheadQuery, Buffers, ROUTE},
     receipts::Receipts,
 };

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use axum::{body::Body, http::Request, response::Response};
+use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use dulse_shared::{
     id::ServerId,
@@ -14,7 +14,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{buffers::ROUTE, receipts::ReceiptGuard};
+use super::{
+    buffers::{AheadQuery, ROUTE},
+    receipts::ReceiptGuard,
+};
 use crate::{
     engine::{needle_data::NeedleData, volume::Volume},
     io::{collector::SPOOLED_ABOVE_BYTES, randomness::looks_random},
@@ -161,13 +164,12 @@ impl Upload {
         let body = stream::poll_fn(move |context| {
             queue.poll_recv(context).map(|it| it.map(io::Result::Ok))
         });
-        let path = format!("{ROUTE}?volume={}&len={}", self.volume.id(), self.max_len);
-        let request = Request::post(path).body(Body::from_stream(body));
+        let route = ROUTE.with(&AheadQuery { volume: self.volume.id(), len: self.max_len });
         let peers = self.replicator.peers.clone();
         self.replicator.tasks.spawn_contained(async move {
             tokio::select! {
                 () = reply.closed() => {}
-                sent = peers.send(&cluster_url, request, Duration::MAX) => match sent {
+                sent = peers.stream(&cluster_url, route, Body::from_stream(body), Duration::MAX) => match sent {
                     Ok(response) => drop(reply.send(response)),
                     Err(error) => tracing::debug!("cannot send an upload ahead: {error}"),
                 },

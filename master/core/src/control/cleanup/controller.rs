@@ -8,7 +8,7 @@ use dulse_master_raft::{
     finding::named,
 };
 use dulse_shared::{
-    net::peer::PeerClient,
+    net::{peer::PeerClient, routes},
     wire::{Member, replicas::SecondCopies},
 };
 use futures_util::future::join_all;
@@ -73,9 +73,9 @@ async fn set_second_copies_aside(cluster: &Cluster, peers: &PeerClient) {
         };
         topology.alive().filter_map(order_for).collect()
     });
-    let sent = orders.iter().map(|(address, order)| {
-        peers.post::<_, ()>(address, SecondCopies::ROUTE, order, ORDER_TIMEOUT)
-    });
+    let sent = orders
+        .iter()
+        .map(|(address, order)| peers.post(address, routes::SECOND_COPIES, order, ORDER_TIMEOUT));
     for error in join_all(sent).await.into_iter().filter_map(Result::err) {
         tracing::warn!("cannot have second copies of volumes set aside, will retry: {error}");
     }

@@ -19,9 +19,10 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::{
         peer::{PeerClient, PeerError},
+        routes,
         tasks::Tasks,
     },
-    wire::{replicas::ReplicaStatus, route},
+    wire::replicas::ReplicaStatus,
 };
 use tokio::{task::JoinSet, time::timeout};
 
@@ -116,7 +117,7 @@ impl ReplicationController {
                 let volumes = request.volumes.iter().map(|config| config.id).collect();
                 self.responses.spawn(async move {
                     let response =
-                        peers.post(&address, route::CONFIGURE_REPLICA, &request, LIMIT).await;
+                        peers.post(&address, routes::CONFIGURE_REPLICA, &request, LIMIT).await;
                     (server, volumes, response)
                 });
             }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use dulse_shared::{
     id::ClusterId,
+    net::route::Post,
     wire::{FeatureLevel, Timeline},
 };
 use serde::{Deserialize, Serialize};
@@ -20,11 +21,10 @@ use crate::{
     },
 };
 
-/// The route to which a master posts its [`Introduction`], and which returns the receiver's.
-pub(in crate::raft) const HELLO: &str = "/raft/hello";
-/// The route on the leader to which a master posts a [`JoinRequest`]. It returns [`Joined`] once
-/// the change is committed.
-pub(in crate::raft) const JOIN: &str = "/raft/join";
+/// The route to which a master posts its introduction, and which returns the receiver's.
+pub(in crate::raft) const HELLO: Post<Introduction, Introduction> = Post::new("/raft/hello");
+/// The leader's route, which responds once the change is committed.
+pub(in crate::raft) const JOIN: Post<JoinRequest, Joined> = Post::new("/raft/join");
 
 /// A master's description of its identity and its view of the cluster, which masters exchange to
 /// discover each other.

@@ -126,9 +126,9 @@ async fn sources(raft: &Raft) -> Vec<(NodeId, ServerAddress)> {
 
 async fn fetch(raft: &Raft, node: NodeId, address: &ServerAddress, wanted: u64) -> io::Result<()> {
     let begin = Instant::now();
-    let path = format!("{}?node={node}", rpc::CATALOG);
+    let route = rpc::CATALOG.with(&rpc::TargetQuery { node: Some(node) });
     let body =
-        timeout(RESPONSE_LIMIT, raft.peers.client.download(&address.cluster(), &path)).await?;
+        timeout(RESPONSE_LIMIT, raft.peers.client.download(&address.cluster(), route)).await?;
     let received_bytes = raft.resync.received_bytes.clone();
     let chunks = body.map_err(io::Error::other)?.into_data_stream().inspect_ok(move |chunk| {
         received_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);

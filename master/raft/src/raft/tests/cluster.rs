@@ -20,7 +20,7 @@ use axum::{
 };
 use dulse_shared::{
     clock::Clock,
-    net::{peer::PeerClient, tasks::Tasks},
+    net::{peer::PeerClient, route::Post, tasks::Tasks},
     wire::{Code, Problem},
 };
 use openraft::raft::VoteRequest;
@@ -396,7 +396,7 @@ async fn a_request_for_another_node_or_of_a_term_that_leaps_is_refused() {
     let body = Addressed { version: Version, from: other, to: other, request };
     let client = PeerClient::new(None);
     let response: Result<serde_json::Value, _> =
-        client.post(&target, "/raft/vote", &body, LIMIT).await;
+        client.post(&target, Post::new("/raft/vote"), &body, LIMIT).await;
     let text = response.unwrap_err().to_string();
     assert!(text.contains("409"), "{text}");
     let to = cluster.members[0].raft.status.id;
@@ -404,7 +404,7 @@ async fn a_request_for_another_node_or_of_a_term_that_leaps_is_refused() {
     let request = VoteRequest::<TypeConfig>::new(Vote { leader_id, committed: false }, None);
     let body = Addressed { version: Version, from: other, to, request };
     let response: Result<serde_json::Value, _> =
-        client.post(&target, "/raft/vote", &body, LIMIT).await;
+        client.post(&target, Post::new("/raft/vote"), &body, LIMIT).await;
     let text = response.unwrap_err().to_string();
     assert!(text.contains("400"), "{text}");
     assert!(cluster.members[0].raft.status.leadership().term < 1_000_000);

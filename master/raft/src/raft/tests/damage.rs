@@ -23,8 +23,8 @@ use crate::{
     raft::{
         DATABASE_FILE, DamagedMaster, Raft, RaftConfig, RaftStartError,
         members::hello::HELLO,
+        monitor::CATALOG_REPORT,
         persistence::database::Database,
-        transport::rpc::CATALOG_REPORT,
         type_config::{NodeId, Peer},
     },
     storage::simulated_file::{Operation, SimulatedFile},
@@ -240,8 +240,8 @@ async fn serve_two_masters(damage: Option<&str>) -> Vec<ServerAddress> {
             "version": 1, "node": node, "address": peer, "peers": [], "state": { "member": state },
         });
         let routes = Router::new()
-            .route(HELLO, post(Json(introduction)))
-            .route(CATALOG_REPORT, get(Json(json!({ "damage": damage }))));
+            .route(HELLO.target(), post(Json(introduction)))
+            .route(CATALOG_REPORT.target(), get(Json(json!({ "damage": damage }))));
         Tasks::new().spawn_contained(async { axum::serve(listener, routes).await.unwrap() });
     }
     others

@@ -9,7 +9,7 @@ use axum::{
     routing::{get, post},
 };
 use dulse_shared::{
-    net::{call::serve_calls, tasks::Tasks},
+    net::{call::serve_calls, feature_level::LEVELS, tasks::Tasks},
     wire::{FeatureLevel, Problem, ProblemBody, ServerLevels},
 };
 use futures_util::FutureExt;
@@ -17,10 +17,7 @@ use tower::ServiceExt;
 
 use crate::raft::{
     Raft,
-    transport::{
-        routes::{MAX_APPEND_BYTES, append},
-        rpc::APPEND,
-    },
+    transport::{routes::append, rpc::APPEND},
 };
 
 /// The routes of `raft`, and the one that founders need from the rest of a master.
@@ -29,7 +26,7 @@ pub(super) fn routes(raft: &Raft, tasks: &Tasks) -> Router {
     let levels = async move || {
         Json(ServerLevels { active: applied.feature_level(), supported: FeatureLevel::HIGHEST })
     };
-    raft.routes(tasks).route(ServerLevels::ROUTE, get(levels))
+    raft.routes(tasks).route(LEVELS.target(), get(levels))
 }
 
 /// The routes of `raft` behind the middleware that `intercept` adds. It sees each framed append as a
@@ -39,17 +36,19 @@ pub(super) fn intercepted(
     tasks: &Tasks,
     intercept: impl FnOnce(Router) -> Router,
 ) -> Router {
-    let layered =
-        intercept(routes(raft, tasks).route(APPEND, post(append).with_state(raft.clone())));
+    let node = raft.clone();
+    let posted = move |body| APPEND.respond(body, |call| append(node, call));
+    let layered = intercept(routes(raft, tasks).route(APPEND.path, post(posted)));
     let inner = layered.clone();
     let handler = Arc::new(move |body| post_append(inner.clone(), body).boxed());
     let tasks = tasks.clone();
-    let calls = async move |request| serve_calls(request, MAX_APPEND_BYTES, &tasks, handler);
-    Router::new().route(APPEND, get(calls)).fallback_service(layered)
+    let calls =
+        async move |request| serve_calls(request, APPEND.max_request_bytes, &tasks, handler);
+    Router::new().route(APPEND.path, get(calls)).fallback_service(layered)
 }
 
 async fn post_append(routes: Router, body: Bytes) -> Result<Bytes, Problem> {
-    let request = Request::post(APPEND).body(Body::from(body)).unwrap();
+    let request = Request::post(APPEND.path).body(Body::from(body)).unwrap();
     let (head, body) = routes.oneshot(request).await.unwrap().into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap();
     if head.status.is_success() {

@@ -47,7 +47,7 @@ impl Disks {
         let (head, body) = request.into_parts();
         let body = to_bytes(body, 64 << 20).await.unwrap();
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let is_vote = head.uri.path() == rpc::VOTE;
+        let is_vote = head.uri.path() == rpc::VOTE.target();
         let has_entries = json["request"]["entries"].as_array().is_some_and(|it| !it.is_empty());
         let is_held = if has_entries { &self.holds_entries } else { &self.holds_heartbeats };
         while is_held.load(Ordering::SeqCst) {

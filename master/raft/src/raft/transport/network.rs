@@ -3,7 +3,7 @@
 //! Appends are framed calls, and the others are HTTP requests. An append's deadline grows with its size. Failures
 //! are classified as Raft needs them: unreachable, which makes it back off, timed out, or broken.
 
-use std::{future::Future, time::Duration};
+use std::{borrow::Cow, future::Future, time::Duration};
 
 use dulse_shared::{
     net::{
@@ -28,14 +28,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     address_book::AddressBook,
     commit_index::defer_commit_index,
-    rpc::{self, Addressed, AppendResponseJson, SnapshotRequest, VoteRequestJson},
+    rpc::{self, Addressed, AppendCall, AppendResponseJson, Rpc, SnapshotRequest, VoteRequestJson},
 };
 use crate::{
     cluster_state::desired::ReplicatedState,
     raft::{
         election::{timing::Timing, vote_hold::MAX_HOLD},
         persistence::{
-            format::{SnapshotJson, Version, decode, encode},
+            format::{SnapshotJson, Version},
             log_store::entry_bytes,
             retention::LogRetention,
         },
@@ -81,27 +81,20 @@ pub(in crate::raft) struct Connection {
     member_address: ServerAddress,
     /// The client for append requests. Heartbeats have a `Connection` of their own, so they never
     /// wait behind entries.
-    appends: CallClient,
+    appends: CallClient<AppendCall<'static>, AppendResponseJson>,
 }
 
 impl Connection {
-    async fn call<A: DeserializeOwned>(
+    async fn call<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
-        path: &str,
+        route: Rpc<Q, A>,
         kind: RPCTypes,
-        request: impl Serialize + Sync,
+        request: Q,
         limit: Duration,
     ) -> Result<A, RpcError> {
-        self.post(path, request, limit).await.map_err(|error| self.classify(error, kind, limit))
-    }
-
-    async fn post<A: DeserializeOwned>(
-        &self,
-        path: &str,
-        request: impl Serialize + Sync,
-        limit: Duration,
-    ) -> Result<A, PeerError> {
-        self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
+        let request = self.addressed(request);
+        let response = self.network.client.post(&self.address(), route, &request, limit).await;
+        response.map_err(|error| self.classify(error, kind, limit))
     }
 
     /// Sends an append request as a framed call. The bodies are JSON, the only encoding that log
@@ -112,15 +105,12 @@ impl Connection {
         limit: Duration,
     ) -> Result<AppendResult<TypeConfig>, PeerError> {
         let address = self.address();
-        let invalid = |reason: &dyn ToString| PeerError::Unreadable {
-            url: address.clone(),
-            reason: reason.to_string(),
-        };
-        let body = encode(&self.addressed(request)).map_err(|error| invalid(&error))?;
-        let body = self.appends.call(&address, body.into(), limit).await?;
-        let response: AppendResponseJson =
-            decode("the response", &body).map_err(|error| invalid(&error))?;
-        response.into_result(request).ok_or_else(|| invalid(&"it reports an impossible conflict"))
+        let call = self.addressed(Cow::Borrowed(request));
+        let response = self.appends.call(&address, &call, limit).await?;
+        response.into_result(request).ok_or_else(|| PeerError::Unreadable {
+            url: address,
+            reason: "it reports an impossible conflict".to_owned(),
+        })
     }
 
     /// Turns a follower's later vote for this leader into one for the follower. A leader that runs on
@@ -148,8 +138,9 @@ impl Connection {
         request: SnapshotRequest,
         limit: Duration,
     ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
+        let request = self.addressed(request);
         loop {
-            match self.post(rpc::SNAPSHOT, &request, limit).await {
+            match self.network.client.post(&self.address(), rpc::SNAPSHOT, &request, limit).await {
                 Err(PeerError::Refused { code: Some(Code::NotReady), .. }) => {
                     self.network.retention.hold()
                 }

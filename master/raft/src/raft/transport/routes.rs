@@ -7,14 +7,17 @@ use std::sync::Arc;
 
 use axum::{
     Json, Router,
-    body::{Body, Bytes},
+    body::Body,
     extract::{DefaultBodyLimit, Query, Request, State},
     middleware::{self, Next},
     response::Response,
-    routing::{get, post},
+    routing::get,
 };
 use dulse_shared::{
-    net::{call::serve_calls, feature_level::caller_level, tasks::Tasks},
+    net::{
+        call::serve_calls, feature_level::caller_level, json_request::JsonRequest,
+        route::TypedRouter, tasks::Tasks,
+    },
     wire::{Code, Problem},
 };
 use futures_util::{FutureExt, StreamExt};
@@ -23,12 +26,14 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{Fatal, RaftError},
     raft::{
-        AppendEntriesRequest, SnapshotResponse, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
-use serde::{Deserialize, de::DeserializeOwned};
 
-use super::rpc::{self, Addressed, AppendResponseJson, SnapshotRequest, VoteRequestJson};
+use super::rpc::{
+    self, Addressed, AppendCall, AppendResponseJson, SnapshotRequest, TargetQuery, VoteRequestJson,
+};
 use crate::{
     cluster_state::desired::ReplicatedState,
     raft::{
@@ -39,19 +44,16 @@ use crate::{
         monitor::{self, MasterHealthReport},
         node::Raft,
         persistence::{
-            format::{FormatError, Version, decode, encode},
+            format::{FormatError, Version},
             resync,
         },
         recovery::{damaged_files, divergence, sole_voter, stray, timeline},
-        type_config::{NodeId, TypeConfig, Vote},
+        type_config::{TypeConfig, Vote},
     },
 };
 
 /// The maximum body size of votes and similar requests, which normally take a few hundred bytes.
 const MAX_SMALL_BYTES: usize = 64 << 10;
-/// The maximum body size of an append request, with room for the largest entries and their JSON
-/// overhead.
-pub(in crate::raft) const MAX_APPEND_BYTES: usize = 48 << 20;
 /// The maximum body size of a snapshot, which is decoded in memory. It is enough for about half a
 /// million volumes.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
@@ -60,25 +62,30 @@ const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 /// absent master can have missed.
 const MAX_LEAP: u64 = 1 << 32;
 
+type RaftRequest<T> = JsonRequest<Addressed<T>>;
 type JsonResult<T> = Result<Json<T>, Problem>;
 
 pub(in crate::raft) fn routes(raft: Raft, tasks: Tasks) -> Router {
     let appends =
         get(move |State(raft), request| async move { append_calls(raft, request, &tasks) });
     Router::new()
-        .route(rpc::VOTE, post(vote))
-        .route(rpc::PRE_VOTE, post(pre_vote))
-        .route(rpc::TRANSFER_LEADER, post(transfer_leader))
-        .route(JOIN, post(join))
-        .route(rpc::CATALOG, get(catalog))
-        .route(rpc::CATALOG_REPORT, get(catalog_report))
+        .post(rpc::VOTE, vote)
+        .post(rpc::PRE_VOTE, pre_vote)
+        .post(rpc::TRANSFER_LEADER, transfer_leader)
+        .post(JOIN, join)
+        .get(rpc::CATALOG, catalog)
+        .get(monitor::CATALOG_REPORT, catalog_report)
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
-        .route(rpc::APPEND, appends)
-        .route(rpc::SNAPSHOT, post(snapshot).layer(DefaultBodyLimit::max(MAX_SNAPSHOT_BYTES)))
+        .route(rpc::APPEND.path, appends)
+        .merge(
+            Router::new()
+                .post(rpc::SNAPSHOT, snapshot)
+                .layer(DefaultBodyLimit::max(MAX_SNAPSHOT_BYTES)),
+        )
         .route_layer(middleware::from_fn_with_state(raft.clone(), refuse_outdated))
         // This route stays open to a master of too old a version, so that it goes on to request a
         // join and logs the refusal.
-        .route(HELLO, post(hello).layer(DefaultBodyLimit::max(MAX_SMALL_BYTES)))
+        .merge(Router::new().post(HELLO, hello).layer(DefaultBodyLimit::max(MAX_SMALL_BYTES)))
         .with_state(raft)
 }
 
@@ -91,15 +98,14 @@ async fn refuse_outdated(
     Ok(next.run(request).await)
 }
 
-/// Decodes the Raft request in `body`. Fails if it is addressed to another node, or if this node
-/// does not take requests now.
-fn request<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem> {
-    let request = addressed_here(raft, body)?;
+/// Unwraps a Raft request. Fails if it is addressed to another node, or if this node does not take
+/// requests now.
+fn request<T>(raft: &Raft, addressed: Addressed<T>) -> Result<T, Problem> {
+    let request = addressed_here(raft, addressed)?;
     require_participation(raft).map(|()| request)
 }
 
-fn addressed_here<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem> {
-    let addressed: Addressed<T> = decode("the request", body).map_err(unreadable)?;
+fn addressed_here<T>(raft: &Raft, addressed: Addressed<T>) -> Result<T, Problem> {
     let id = raft.status.id;
     if addressed.to == id {
         return Ok(addressed.request);
@@ -139,17 +145,17 @@ fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
 
 fn append_calls(raft: Raft, request: Request, tasks: &Tasks) -> Response {
     let handler = move |body| {
-        let response = append(State(raft.clone()), body);
-        async { Ok(encode(&response.await?.0).map_err(unreadable)?.into()) }.boxed()
+        let raft = raft.clone();
+        rpc::APPEND.respond(body, |call| append(raft, call)).boxed()
     };
-    serve_calls(request, MAX_APPEND_BYTES, tasks, Arc::new(handler))
+    serve_calls(request, rpc::APPEND.max_request_bytes, tasks, Arc::new(handler))
 }
 
 pub(in crate::raft) async fn append(
-    State(raft): State<Raft>,
-    body: Bytes,
-) -> JsonResult<AppendResponseJson> {
-    let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
+    raft: Raft,
+    call: AppendCall<'static>,
+) -> Result<AppendResponseJson, Problem> {
+    let entries = addressed_here(&raft, call)?.into_owned();
     check_term(&raft, &entries.vote)?;
     let status = &raft.status;
     let is_full = status.full_disk.is_full();
@@ -166,7 +172,7 @@ pub(in crate::raft) async fn append(
     if !matches!(response, AppendResponseJson::HigherVote(_)) {
         raft.status.hear_leader();
     }
-    Ok(Json(response))
+    Ok(response)
 }
 
 /// Whether a request is a heartbeat whose vote and log position are already durable on this node.
@@ -183,19 +189,28 @@ fn is_stored(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
             .is_some_and(|flushed| flushed.vote == *vote && flushed.last_log_id >= *prev_log_id)
 }
 
-fn vote_request(raft: &Raft, body: &Bytes) -> Result<VoteRequest<TypeConfig>, Problem> {
-    let asked: VoteRequestJson = request(raft, body)?;
+fn vote_request(
+    raft: &Raft,
+    body: Addressed<VoteRequestJson>,
+) -> Result<VoteRequest<TypeConfig>, Problem> {
+    let asked = request(raft, body)?;
     Ok(asked.into_request(raft.status.metrics.borrow_watched().vote))
 }
 
-async fn vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
-    let asked = vote_request(&raft, &body)?;
+async fn vote(
+    State(raft): State<Raft>,
+    JsonRequest(body): RaftRequest<VoteRequestJson>,
+) -> JsonResult<VoteResponse<TypeConfig>> {
+    let asked = vote_request(&raft, body)?;
     check_term(&raft, &asked.vote)?;
     raft.core.vote(asked).await.map(Json).map_err(stopped)
 }
 
-async fn pre_vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
-    let asked = vote_request(&raft, &body)?;
+async fn pre_vote(
+    State(raft): State<Raft>,
+    JsonRequest(body): RaftRequest<VoteRequestJson>,
+) -> JsonResult<VoteResponse<TypeConfig>> {
+    let asked = vote_request(&raft, body)?;
     if raft.log.vote_hold.candidate().is_some_and(|held| held != asked.vote.leader_id) {
         let vote = raft.status.metrics.borrow_watched().vote;
         return Ok(Json(VoteResponse::new(vote, None, false)));
@@ -205,9 +220,9 @@ async fn pre_vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteRespo
 
 async fn snapshot(
     State(raft): State<Raft>,
-    body: Bytes,
+    JsonRequest(body): RaftRequest<SnapshotRequest>,
 ) -> JsonResult<SnapshotResponse<TypeConfig>> {
-    let SnapshotRequest { vote, snapshot } = request(&raft, &body)?;
+    let SnapshotRequest { vote, snapshot } = request(&raft, body)?;
     check_term(&raft, &vote)?;
     let (meta, snapshot) = snapshot.into_parts().map_err(unreadable)?;
     divergence::check(&raft, &vote, meta.last_log_id.into_iter())?;
@@ -215,12 +230,6 @@ async fn snapshot(
     resync::require(&raft, snapshot.cluster.catalog).await?;
     let snapshot = alias::SnapshotOf::<TypeConfig, ReplicatedState> { meta, snapshot };
     raft.core.install_full_snapshot(vote, snapshot).await.map(Json).map_err(fatal)
-}
-
-/// The query of a catalog `GET` request, which names the intended node.
-#[derive(Deserialize)]
-struct TargetQuery {
-    node: Option<NodeId>,
 }
 
 impl TargetQuery {
@@ -271,15 +280,17 @@ async fn catalog_report(
 
 async fn transfer_leader(
     State(raft): State<Raft>,
-    body: Bytes,
+    JsonRequest(body): RaftRequest<TransferLeaderRequest<TypeConfig>>,
 ) -> JsonResult<TransferLeaderResponse<TypeConfig>> {
-    raft.core.handle_transfer_leader(request(&raft, &body)?).await.map(Json).map_err(fatal)
+    raft.core.handle_transfer_leader(request(&raft, body)?).await.map(Json).map_err(fatal)
 }
 
 /// Exchanges introductions with another master. The request names no recipient, because the caller
 /// wants to learn which node is at this address.
-async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introduction>, Problem> {
-    let other: Introduction = decode("a discovery request", &body).map_err(unreadable)?;
+async fn hello(
+    State(raft): State<Raft>,
+    JsonRequest(other): JsonRequest<Introduction>,
+) -> JsonResult<Introduction> {
     let me = raft.peers.introduction().await?;
     timeline::check_introduction(&raft, &me, &other);
     if !timeline::is_superseded(&other, &me) {
@@ -291,8 +302,10 @@ async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introductio
     Ok(Json(me))
 }
 
-async fn join(State(raft): State<Raft>, body: Bytes) -> Result<Json<Joined>, Problem> {
-    let request: JoinRequest = decode("a join request", &body).map_err(unreadable)?;
+async fn join(
+    State(raft): State<Raft>,
+    JsonRequest(request): JsonRequest<JoinRequest>,
+) -> JsonResult<Joined> {
     raft.members.replace(request.node, &request.address.address).await?;
     Ok(Json(Joined { version: Version }))
 }

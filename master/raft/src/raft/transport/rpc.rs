@@ -5,7 +5,16 @@
 //! bodies. So a message has a type here if openraft's encoding of it differs from the released one,
 //! and a test fails if an update of openraft changes any other.
 
-use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest};
+use std::borrow::Cow;
+
+use dulse_shared::net::{
+    call::{Calls, Encoding},
+    route::{Get, Post, Stream},
+};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::raft::{
@@ -13,20 +22,33 @@ use crate::raft::{
     type_config::{LogId, NodeId, TypeConfig, Vote},
 };
 
-/// The route for append requests, which carry log entries or a heartbeat.
-pub(in crate::raft) const APPEND: &str = "/raft/append";
-pub(in crate::raft) const VOTE: &str = "/raft/vote";
+/// The route for append requests, which carry log entries or a heartbeat. Its limit has room for the
+/// largest entries and their JSON overhead.
+pub(in crate::raft) const APPEND: Calls<AppendCall<'static>, AppendResponseJson> =
+    Calls::new("/raft/append", Encoding::Json, 48 << 20);
+pub(in crate::raft) const VOTE: Rpc<VoteRequestJson, VoteResponse<TypeConfig>> =
+    Rpc::new("/raft/vote");
 /// The route for pre-votes, which ask how an election would end and change nothing.
-pub(in crate::raft) const PRE_VOTE: &str = "/raft/pre-vote";
-/// The route to which the leader posts a [`SnapshotRequest`].
-pub(in crate::raft) const SNAPSHOT: &str = "/raft/snapshot";
-/// The `GET` route that streams all rows of the catalog. The query may name the intended `node`.
-pub(in crate::raft) const CATALOG: &str = "/raft/catalog";
-/// The `GET` route that reports the health of a master's catalog and disk. The query may name the
-/// intended `node`.
-pub(in crate::raft) const CATALOG_REPORT: &str = "/raft/catalog-report";
+pub(in crate::raft) const PRE_VOTE: Rpc<VoteRequestJson, VoteResponse<TypeConfig>> =
+    Rpc::new("/raft/pre-vote");
+pub(in crate::raft) const SNAPSHOT: Rpc<SnapshotRequest, SnapshotResponse<TypeConfig>> =
+    Rpc::new("/raft/snapshot");
+/// The route that streams all rows of the catalog.
+pub(in crate::raft) const CATALOG: Get<Stream, TargetQuery> = Get::new("/raft/catalog");
 /// The route by which the leader asks the receiver to take over leadership.
-pub(super) const TRANSFER_LEADER: &str = "/raft/transfer-leader";
+pub(super) const TRANSFER_LEADER: Rpc<
+    TransferLeaderRequest<TypeConfig>,
+    TransferLeaderResponse<TypeConfig>,
+> = Rpc::new("/raft/transfer-leader");
+
+pub(super) type Rpc<Q, A> = Post<Addressed<Q>, A>;
+pub(in crate::raft) type AppendCall<'a> = Addressed<Cow<'a, AppendEntriesRequest<TypeConfig>>>;
+
+/// Names the node that a `GET` is meant for.
+#[derive(Serialize, Deserialize)]
+pub(in crate::raft) struct TargetQuery {
+    pub(in crate::raft) node: Option<NodeId>,
+}
 
 /// A Raft request with the node ids of its sender and recipient.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

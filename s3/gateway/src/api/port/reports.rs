@@ -22,6 +22,7 @@ use dulse_shared::{
         listening::Listening,
         peer::{PeerClient, PeerError},
         public_tls::PublicTls,
+        routes,
         tasks::Tasks,
     },
     version,
@@ -137,7 +138,7 @@ impl Reporter {
         // Log only at debug level: a master that is down has its own health finding, and an older
         // master lacks this route.
         let log = |error: &PeerError| tracing::debug!("cannot report to master {master}: {error}");
-        self.peers.post(master, GatewayReport::ROUTE, report, limit).await.inspect_err(log).ok()
+        self.peers.post(master, routes::GATEWAY_REPORT, report, limit).await.inspect_err(log).ok()
     }
 
     fn has_dropped_lines_lately(&self) -> bool {
