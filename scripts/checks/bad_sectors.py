@@ -6,7 +6,6 @@ so that it meets damage that nothing has found yet. Only unreplicated files on a
 The rounds take the errors of a medium in turn, and begin with ENODATA.
 """
 
-import dataclasses
 import errno
 import re
 import subprocess
@@ -18,9 +17,10 @@ from fault_trial import Trial
 from worn_volumes import DAMAGES, StoredVolume, fill, volume_and_key
 
 from dulse_process import Dulse
-from file_ledger import BackgroundLoad, FidApi, File, Ledger, NotFound, RequestFailed, State, Violation, retry
+from file_ledger import BackgroundLoad, FidApi, File, Ledger, NotFound, RequestFailed, retry
 from known_needles import rng_of
 from launcher import attempt, environment, output_of, wait_until
+from ledger import Violation
 from loop_disks import MEDIUM_ERRORS, direct_read_error, plain_disk, worn_disk
 from process import ScriptError
 from readme_blocks import guide_command
@@ -115,9 +115,9 @@ class Round:
             lost = [file for file in self.ledger.files if volume_and_key(file.name) in hit and self.read_errors(file)]
             self.expect_named(lost)
             for file in lost:
-                file.state = State.UNKNOWN
+                file.doubt()
                 output_of(self.follow_guide("dulse delete", fid=file.name))
-                file.state = State.DELETED
+                file.settle(None)
             output_of(self.follow_guide("dulse cluster wait"))
         say(f"during the replacement: {load.summary()}")
         for file in self.ledger.files:
@@ -205,7 +205,7 @@ class Round:
         errors = []
         for location in locations:
             try:
-                self.ledger.read(dataclasses.replace(file, api=ReplicaApi(location["url"])))
+                self.ledger.read(file, ReplicaApi(location["url"]))
                 self.tally.count("read from one replica")
             except RequestFailed as error:
                 if not is_corruption(error):

@@ -15,7 +15,8 @@ import signal
 import subprocess
 import time
 
-from known_needles import Needle, Tally, body_of, large_length, random_length, rng_of
+from known_needles import Needle, Tally, large_length, random_length, rng_of
+from ledger import Violation
 from servers import ScriptError, assign, get_json, say
 
 FAULTS = (("fdatasync", "EIO"), ("pwritev", "EIO"), ("pwritev", "ENOSPC"), ("fdatasync", "ENODATA"),
@@ -114,29 +115,23 @@ class Round:
     def read_all(self, when):
         connection = http.client.HTTPConnection(self.server.volume, timeout=ANSWER_LIMIT_S)
         for needle in (needle for client in self.clients for needle in client.needles):
-            connection.request("GET", f"/{needle.fid}")
+            connection.request("GET", f"/{needle.name}")
             response = connection.getresponse()
             body = response.read()
             if response.status not in (200, 404):
-                self.tally.find(f"{when}: /{needle.fid}: {response.status} {body[:200]!r}")
-            elif needle.may_read(body if response.status == 200 else None):
+                self.tally.find(f"{when}: /{needle.name}: {response.status} {body[:200]!r}")
+                continue
+            # It is not settled, because a restart may still change the outcome of an unknown write.
+            try:
+                needle.check(body if response.status == 200 else None, when)
                 self.tally.count("read right")
-            else:
-                self.tally.find(f"{when}: /{needle.fid}: {response.status}, {len(body)} bytes; has to be {needle.may_be()}")
+            except Violation as violation:
+                self.tally.find(str(violation))
         connection.close()
 
 
 def volume_states(server):
     return {volume["Id"]: volume for volume in get_json(server.volume, "/status")["Volumes"]}
-
-
-class WrittenNeedle(Needle):
-    """One that is written once."""
-
-    def may_read(self, read):
-        """Whether this may be read; a restart may still turn one outcome of the unknown into the other."""
-        states = [state for state in (self.settled, self.asked) if state is not None]
-        return any(read == self.expected(state) for state in states)
 
 
 class Client:
@@ -158,19 +153,20 @@ class Client:
 
     def write_one(self, connection):
         if not self.fresh:
-            self.fresh = [WrittenNeedle(fid) for fid in assign(self.around.server, 4)]
+            self.fresh = [Needle(fid) for fid in assign(self.around.server, 4)]
         needle = self.fresh.pop()
         self.needles.append(needle)
-        needle.asked = needle.next_version(self.around.length(self.rng))
+        body = needle.next_body(self.around.length(self.rng))
+        needle.begin(body)
         began = time.monotonic()
-        connection.request("PUT", f"/{needle.fid}", body_of(needle.fid, needle.asked))
+        connection.request("PUT", f"/{needle.name}", body)
         response = connection.getresponse()
         self.take_answer(needle, began, response.status, response.read())
 
     def take_answer(self, needle, began, status, answer):
         tally = self.around.tally
         if status == 201:
-            needle.answered()
+            needle.acknowledge()
             tally.count("written")
             if self.around.failed_at and began > self.around.failed_at:
                 tally.count("went on elsewhere")
@@ -178,8 +174,8 @@ class Client:
         code = json.loads(answer).get("code", "") if answer.startswith(b"{") else ""
         expected = {"write_unknown": 503, "volume_read_only": 503, "volume_unavailable": 503, "volume_full": 507}
         if expected.get(code) != status:
-            tally.find(f"PUT /{needle.fid}: {status} {answer[:300]!r}")
+            tally.find(f"PUT /{needle.name}: {status} {answer[:300]!r}")
             return
         tally.count(code)
         if code != "write_unknown":
-            needle.refused()
+            needle.refuse()

@@ -10,7 +10,7 @@ says so and changes nothing; all of it once more after `kill -9` and a start; `d
 import os
 import subprocess
 
-from known_needles import ABSENT, large_length, rng_of
+from known_needles import large_length, rng_of
 from power_cuts import Client, Keys, verify
 from servers import ScriptError, get_json, request, say
 
@@ -74,15 +74,15 @@ class Run:
                 self.tally.find(f"{when}: volume {volume['Id']} is {volume['State']}: {volume.get('Reason')}")
 
     def delete_some(self, needles):
-        for needle in [needle for needle in needles if needle.settled != ABSENT][::DELETED_OF]:
-            status, _, answer = request(self.server.volume, "DELETE", f"/{needle.fid}")
+        for needle in [needle for needle in needles if needle.acknowledged][::DELETED_OF]:
+            status, _, answer = request(self.server.volume, "DELETE", f"/{needle.name}")
             if status == 202:
-                needle.settled = ABSENT
+                needle.settle(None)
                 self.tally.count("deleted when full")
             elif status == 507 and self.reserve == "0":
                 self.tally.count("delete refused")
             else:
-                self.tally.find(f"DELETE /{needle.fid} with {self.reserve} kept free: {status} {answer[:200]!r}")
+                self.tally.find(f"DELETE /{needle.name} with {self.reserve} kept free: {status} {answer[:200]!r}")
 
     def vacuum(self):
         words = [os.environ["DULSE"], "volume", "vacuum", f"--master={self.server.master}", "--garbage-threshold=0"]

@@ -21,9 +21,10 @@ from fault_trial import Trial
 from worn_volumes import StoredVolume, fill, volume_and_key
 
 from dulse_process import Admin, Dulse, new_secret
-from file_ledger import FidApi, File, Ledger, Violation, retry
+from file_ledger import FidApi, File, Ledger, retry
 from known_needles import rng_of
 from launcher import Process, environment, wait_until
+from ledger import Violation
 from loop_disks import MEDIUM_ERRORS, plain_disk, worn_disk
 from process import ScriptError
 from servers import get_json, say
@@ -256,7 +257,7 @@ class Round:
             api = FidApi(lambda: [restored.master])
             try:
                 for file in intact:
-                    retry(partial(self.ledger.read, dataclasses.replace(file, api=api)))
+                    retry(partial(self.ledger.read, file, api))
             except (ScriptError, Violation) as error:
                 outputs = (printed.stdout, printed.stderr, restore.stdout, restore.stderr)
                 raise ScriptError(f"the backup lacks an intact file: {error}\n{''.join(outputs)}") from None

@@ -22,7 +22,8 @@ import threading
 import time
 
 from cut_disk import command
-from known_needles import ABSENT, Needle, Sample, Tally, body_of, large_length, random_length, rng_of
+from known_needles import Needle, Sample, Tally, large_length, random_length, rng_of
+from ledger import Violation
 from servers import ScriptError, assign, get_json, say
 
 VOLUME_BYTES = 8_000_000
@@ -110,7 +111,7 @@ class Run:
         self.copy_files()
         ready_s = self.server.start()
         needles = [needle for client in clients for needle in client.needles]
-        tally.count("under way", sum(needle.asked is not None for needle in needles))
+        tally.count("under way", sum(bool(needle.unknown) for needle in needles))
         volumes = self.look_at_volumes(needles, tally)
         verify(self.server, needles + self.sample.needles, self.trial.clients, tally)
         if tally["read right"] + len(tally.findings) < len(needles) + len(self.sample.needles):
@@ -188,7 +189,7 @@ class Run:
         for number, state in states.items():
             if state not in HEALTHY:
                 tally.find(f"volume {number} is {state}")
-        for number in {needle.volume for needle in needles if needle.settled != ABSENT} - set(states):
+        for number in {needle.volume for needle in needles if needle.acknowledged} - set(states):
             tally.find(f"volume {number} is gone")
         return len(states)
 
@@ -265,12 +266,12 @@ class Client:
     def write_one(self):
         """One request; whether another may follow."""
         needle = self.pick()
-        if needle.settled != ABSENT and self.rng.random() < 0.25:
-            needle.asked, method, body = ABSENT, "DELETE", None
+        if needle.acknowledged and self.rng.random() < 0.25:
+            method, body = "DELETE", None
         else:
-            needle.asked, method = needle.next_version(self.length()), "PUT"
-            body = body_of(needle.fid, needle.asked)
-        self.connection.request(method, f"/{needle.fid}", body, {"Content-Type": "application/octet-stream"})
+            method, body = "PUT", needle.next_body(self.length())
+        needle.begin(body)
+        self.connection.request(method, f"/{needle.name}", body, {"Content-Type": "application/octet-stream"})
         response = self.connection.getresponse()
         answer = response.read()
         return self.take_answer(needle, method, response.status, answer)
@@ -285,7 +286,7 @@ class Client:
         if not self.fresh:
             self.fresh = [Needle(fid) for fid in assign(self.server, FIDS_PER_ASSIGN)]
             if not self.keys.are_new(self.fresh):
-                self.tally.find(f"handed out twice: {[needle.fid for needle in self.fresh]}")
+                self.tally.find(f"handed out twice: {[needle.name for needle in self.fresh]}")
         needle = self.fresh.pop()
         self.needles.append(needle)
         self.usable.append(needle)
@@ -296,16 +297,16 @@ class Client:
             if self.is_over:
                 self.tally.count("answered too late")
                 return False
-            needle.answered()
+            needle.acknowledge()
             self.tally.count("deleted" if method == "DELETE" else "written")
             return True
         if status == VOLUME_FULL:
-            needle.refused()
+            needle.refuse()
             self.usable.remove(needle)
             self.tally.count("refused, volume full")
             return True
         if not self.is_over:
-            self.tally.find(f"{method} /{needle.fid}: {status} {answer[:300]!r}, it was {needle.settled}")
+            self.tally.find(f"{method} /{needle.name}: {status} {answer[:300]!r}, it was {needle.acknowledged}")
         return False
 
 
@@ -318,14 +319,14 @@ class LargeClient(Client):
         return self.rng.randint(*HUGE_BYTES) if self.wants_huge else large_length(self.rng)
 
     def take_answer(self, needle, method, status, answer):
-        asked = needle.asked
+        asked = needle.unknown[-1]
         goes_on = super().take_answer(needle, method, status, answer)
         # The other fids of an assign are in the same volume, which a few of these needles fill.
         self.fresh = []
-        if method == "PUT" and needle.settled == asked:
+        if method == "PUT" and needle.acknowledged == asked:
             self.wants_huge = False
             self.tally.count("written, 1 MB or more")
-            self.tally.count("written, over 32 MiB", asked.length > 32 << 20)
+            self.tally.count("written, over 32 MiB", asked.size_bytes > 32 << 20)
         return goes_on
 
 
@@ -355,18 +356,17 @@ def verify(server, needles, readers, tally):
 
 
 def verify_one(connection, needle, tally):
-    connection.request("GET", f"/{needle.fid}")
+    connection.request("GET", f"/{needle.name}")
     response = connection.getresponse()
     body = response.read()
     if response.status not in (200, 404):
-        tally.find(f"/{needle.fid}: {response.status} {body[:300]!r}, it has to be {needle.may_be()}")
+        tally.find(f"/{needle.name}: {response.status} {body[:300]!r}, it was {needle.acknowledged}")
         return
-    read = body if response.status == 200 else None
-    asked = needle.asked
-    if needle.settle(read):
-        tally.count("read right")
-        if asked is not None and needle.settled == asked:
-            tally.count("took effect")
+    try:
+        found = needle.check(body if response.status == 200 else None, f"status {response.status}")
+    except Violation as violation:
+        tally.find(str(violation))
         return
-    seen = ABSENT if read is None else f"{len(read)} bytes {read[:80]!r}"
-    tally.find(f"/{needle.fid} is {seen}, it has to be {needle.may_be()}")
+    tally.count("read right")
+    tally.count("took effect", found in needle.unknown)
+    needle.settle(found)

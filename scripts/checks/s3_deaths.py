@@ -5,6 +5,9 @@ import random
 import subprocess
 import time
 
+from ledger import Violation
+from object_ledger import ObjectLedger
+from s3_sample import Refused
 from s3_server import s3_server, start
 from servers import ScriptError, say
 
@@ -67,61 +70,43 @@ class Writer:
     """Changes its own keys, one after the other."""
 
     def __init__(self, caller, prefix, rng, findings):
-        self.caller, self.prefix, self.rng, self.findings = caller, prefix, rng, findings
-        # What each key may hold; nothing is None.
-        self.may_be = {f"{prefix}/{n}": {None} for n in range(KEYS)}
+        self.caller, self.rng, self.findings = caller, rng, findings
+        self.ledger = ObjectLedger()
+        self.entries = [self.ledger.entry(f"{prefix}/{n}") for n in range(KEYS)]
         self.written = 0
         self.is_over = False
 
     def run(self):
         while not self.is_over:
-            key = self.rng.choice(list(self.may_be))
+            entry = self.rng.choice(self.entries)
             wanted = None if self.rng.random() < 0.15 else self.rng.randbytes(self.rng.choice([0, 10, 3_000, 30_000]))
             in_parts = wanted is not None and self.rng.random() < 0.04
             if in_parts:
                 wanted = self.rng.randbytes(1) * PART + wanted
-            self.may_be[key] = self.may_be[key] | {wanted}
-            write = self.put_parts if in_parts else self.change
             try:
-                status = write(key, wanted)
-                if status == 503:
-                    # Clients try again: its volume became full meanwhile.
-                    status = write(key, wanted)
+                self.write(entry.name, wanted, in_parts)
             except OSError:
                 return
-            if status not in (200, 204):
+            except ScriptError as error:
                 if not self.is_over:
-                    self.findings.append(f"{key}: {status} before the end: {self.said[:300]!r}")
+                    self.findings.append(f"before the end: {error}")
                 return
-            self.may_be[key] = {wanted}
+            entry.settle(entry.acknowledged)
             self.written += 1
 
-    def call(self, method, key, body=b"", query=""):
-        status, headers, self.said = self.caller.call(method, key, body, query=query)
-        return status, headers, self.said
-
-    def change(self, key, wanted):
-        return self.call("DELETE", key)[0] if wanted is None else self.call("PUT", key, wanted)[0]
-
-    def put_parts(self, key, wanted):
-        status, _, begun = self.call("POST", key, query="uploads")
-        if status != 200:
-            return status
-        upload = begun.decode().split("<UploadId>")[1].split("<")[0]
-        listed = ""
-        for number, part in enumerate((wanted[:PART], wanted[PART:]), 1):
-            status, headers, _ = self.call("PUT", key, part, query=f"partNumber={number}&uploadId={upload}")
-            if status != 200:
-                return status
-            listed += f"<Part><PartNumber>{number}</PartNumber><ETag>{headers['ETag']}</ETag></Part>"
-        listed = f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>".encode()
-        return self.call("POST", key, listed, query=f"uploadId={upload}")[0]
+    def write(self, key, wanted, in_parts):
+        try:
+            self.ledger.write(self.caller, key, wanted, in_parts)
+        except Refused as refusal:
+            if refusal.status != 503:
+                raise
+            # Clients try again: its volume became full meanwhile.
+            self.ledger.write(self.caller, key, wanted, in_parts)
 
     def verify(self):
-        for key, may_be in self.may_be.items():
-            status, _, body = self.caller.call("GET", key)
-            found = {200: body, 404: None}.get(status, f"status {status}")
-            if found not in may_be:
-                said = found if found is None or isinstance(found, str) else f"{len(found)} other bytes"
-                self.findings.append(f"{key}: {said}, may be {[may and len(may) for may in may_be]}")
-            self.may_be[key] = {found}
+        for entry in self.entries:
+            try:
+                self.ledger.read(self.caller, entry.name)
+            except (Violation, ScriptError) as error:
+                self.findings.append(str(error))
+            entry.settle(entry.acknowledged)

@@ -1,6 +1,5 @@
 """Fills the volumes of `disk-faults bad-sectors`, and chooses the places of their bad sectors from their indexes."""
 
-import hashlib
 import random
 import struct
 from collections.abc import Callable
@@ -84,7 +83,7 @@ def fill(volume: StoredVolume, api: FidApi, ledger: Ledger, rng: random.Random) 
         status, _, response = request(assigned["url"], "PUT", f"/{fid}", body)
         if status != 201:
             raise ScriptError(f"PUT {fid}: {status} {response!r}")
-        ledger.files.append(File(api, fid, size, hashlib.sha256(body).digest()))
+        ledger.files.append(File(fid, body, api))
         if number in DELETED_RUN or (number != LARGE_FILE and rng.random() < DELETED_SHARE):
             doomed.append(ledger.files[-1])
     for file in doomed:

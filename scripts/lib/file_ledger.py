@@ -1,27 +1,23 @@
-"""Files that are uploaded once, by fid or through S3, with a record of every acknowledged upload and delete.
+"""The ledger of files by fid, with clients that upload each file once. Those can use unique S3 keys as well.
 
 Any number of threads may use one ledger. Each read is checked against it.
 """
 
-import enum
-import hashlib
 import http.client
 import json
-import math
 import random
-import threading
 import time
 import urllib.parse
 import uuid
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol
 
 import http_requests
 from background import Background
 from launcher import wait_until
+from ledger import Entry, Violation
 from process import ScriptError
 from s3_client import S3
 from servers import request
@@ -38,10 +34,6 @@ class RequestFailed(ScriptError):
 
 class NotFound(Exception):
     """A server says that there is no such file. The message names the request."""
-
-
-class Violation(Exception):
-    """A response contradicts what was acknowledged. It is no ScriptError, so that nothing retries it."""
 
 
 class Api(Protocol):
@@ -149,70 +141,62 @@ def retry[T](action: Callable[[], T]) -> T:
     return wait_until("a request succeeds", lambda: [action()], RETRY_LIMIT_S)[0]
 
 
-class State(enum.Enum):
-    STORED = enum.auto()
-    # Either result of a read is right, for example after a delete that was not acknowledged.
-    UNKNOWN = enum.auto()
-    DELETED = enum.auto()
+class File(Entry):
+    """`body` is that of an acknowledged upload. Only a file whose requests the ledger sends needs an `api`."""
+
+    def __init__(self, name: str, body: bytes | None = None, api: Api | None = None) -> None:
+        super().__init__(name, body)
+        self.api, self.uploaded = api, self.acknowledged
+        # When the upload, or else the delete, was acknowledged.
+        self.changed_at = time.time()
+
+    @property
+    def volume(self) -> int:
+        return int(self.name.split(",")[0])
+
+    def doubt(self) -> None:
+        """A read may return what was uploaded, or nothing, until the file is settled."""
+        self.unknown += [self.uploaded, None]
 
 
-@dataclass
-class File:
-    api: Api
-    name: str
-    size_bytes: int
-    digest: bytes
-    # When the upload and the delete were acknowledged.
-    stored_at: float = field(default_factory=time.time)
-    deleted_at: float = math.inf
-    state: State = State.STORED
-    delete_attempts: int = 0
-
-
-class Ledger:
+class Ledger[F: File = File]:
     def __init__(self) -> None:
-        self.files: list[File] = []
-        self.lock = threading.Lock()
+        self.files: list[F] = []
 
-    def stored(self) -> list[File]:
-        return [file for file in self.files.copy() if file.state is State.STORED]
+    def stored(self) -> list[F]:
+        return [file for file in self.files.copy() if None not in file.possible()]
 
-    def upload(self, api: Api, size_bytes: int) -> File:
+    def upload(self: Ledger[File], api: Api, size_bytes: int) -> File:
         body = random.randbytes(size_bytes)
         if size_bytes <= 64 << 10 and random.random() < 0.5:
             # These are compressed. Larger files are not, because some checks fill disks with them.
             body = body.hex()[:size_bytes].encode()
-        file = File(api, api.upload(body), size_bytes, hashlib.sha256(body).digest())
+        file = File(api.upload(body), body, api)
         self.files.append(file)
         return file
 
-    def read(self, file: File) -> bool:
-        """Returns whether the file exists."""
-        was_deleted = file.state is State.DELETED
+    def read(self, file: F, api: Api | None = None) -> bool:
+        """Returns whether the file exists. By default it reads through the file's own API."""
+        api, earlier = api or file.api, file.possible()
+        assert api is not None
         try:
-            body = file.api.read(file.name)
+            body, source = api.read(file.name), f"a read by {api.label}"
         except NotFound as response:
-            if file.state is State.STORED:
-                raise Violation(f"{file.name} is lost: its upload was acknowledged, but {response}") from None
-            return False
-        if was_deleted:
-            raise Violation(f"{file.name} is back: its delete was acknowledged, but a read returns it")
-        if hashlib.sha256(body).digest() != file.digest:
-            raise Violation(f"{file.name} has changed: a read returns {len(body)} other bytes")
-        return True
+            body, source = None, str(response)
+        return file.check(body, source, earlier) is not None
 
-    def delete(self, file: File) -> None:
-        with self.lock:
-            if file.state is State.STORED:
-                file.state = State.UNKNOWN
-            file.delete_attempts += 1
+    def delete(self, file: F) -> None:
+        assert file.api is not None
+        # Otherwise another attempt may have deleted it.
+        must_exist = None not in file.possible()
+        file.begin(None)
         try:
             file.api.delete(file.name)
         except NotFound as response:
-            # Otherwise another attempt may have deleted it.
-            if file.delete_attempts == 1:
+            if must_exist:
                 raise Violation(f"{file.name} is lost: it was never deleted, but {response}") from None
-        file.state, file.deleted_at = State.DELETED, time.time()
+        file.settle(None)
+        file.changed_at = time.time()
 
     def read_all(self) -> int:
         """Reads every file, the deleted ones too. Returns their number."""
@@ -220,7 +204,7 @@ class Ledger:
         _with_retries(self.read, files)
         return len(files)
 
-    def store(self, api: Api, sizes: Iterable[int]) -> None:
+    def store(self: Ledger[File], api: Api, sizes: Iterable[int]) -> None:
         """Uploads a file of each size, with retries."""
         _with_retries(partial(self.upload, api), sizes)
 

@@ -1,71 +1,28 @@
-"""What a needle may read as, by what its only client was answered.
+"""Needles that one client overwrites and deletes, and what the scenarios of `disk-faults` count about them.
 
-A state is a `Version` or `ABSENT`. A body follows from fid, version and length, so that whatever is
-read names the write it comes from.
+A body follows from fid, version and length, so that whatever is read names the write it comes from.
 """
 
 import hashlib
 import random
 import threading
-from typing import NamedTuple
 
-ABSENT = "absent"
-
-
-class Version(NamedTuple):
-    """One write of a needle."""
-
-    number: int
-    length: int
+from file_ledger import File
 
 
-def body_of(fid, version):
-    """A short one is only noise; a longer one begins with its name."""
-    name = f"{fid} version {version.number} of {version.length} bytes\n".encode()
-    noise = hashlib.shake_128(name).digest(version.length)
-    return noise if version.length <= 2 * len(name) else name + noise[len(name) :]
-
-
-class Needle:
-    """One fid: the state that was answered last, and the one that was asked for since."""
-
-    def __init__(self, fid):
-        self.fid = fid
-        self.settled = ABSENT
-        self.asked = None
-        self.versions = 0
-
-    @property
-    def volume(self):
-        return int(self.fid.split(",")[0])
+class Needle(File):
+    versions = 0
 
     @property
     def key(self):
-        return int(self.fid.split(",")[1][:-8], 16)
+        return int(self.name.split(",")[1][:-8], 16)
 
-    def next_version(self, length):
+    def next_body(self, length):
+        """A short one is only noise; a longer one begins with its name."""
         self.versions += 1
-        return Version(self.versions, length)
-
-    def answered(self):
-        self.settled, self.asked = self.asked, None
-
-    def refused(self):
-        self.asked = None
-
-    def settle(self, read):
-        """Takes in what was read after a cut (None: no such needle). False if it may not be."""
-        for state in (self.settled, self.asked):
-            if state is not None and read == self.expected(state):
-                self.settled, self.asked = state, None
-                return True
-        return False
-
-    def expected(self, state):
-        return None if state == ABSENT else body_of(self.fid, state)
-
-    def may_be(self):
-        return f"{self.settled} (answered)" + (f" or {self.asked} (asked for)" if self.asked else "")
+        name = f"{self.name} version {self.versions} of {length} bytes\n".encode()
+        noise = hashlib.shake_128(name).digest(length)
+        return noise if length <= 2 * len(name) else name + noise[len(name) :]
 
 
 class Sample:

@@ -4,7 +4,6 @@ import itertools
 import random
 import statistics
 import time
-from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -12,9 +11,10 @@ from typing import Self
 
 from background import Background
 from launcher import wait_until
+from ledger import Violation
+from object_ledger import ObjectLedger
 from process import ScriptError
 from s3_client import S3
-from s3_sample import call, upload_parts
 from servers import say
 
 WRITERS = 4
@@ -28,10 +28,7 @@ class Load(Background):
 
     def __init__(self, gateways: list[S3], bucket: str) -> None:
         super().__init__(PAUSE_S, *(partial(self._request, writer, itertools.count()) for writer in range(WRITERS)))
-        self.gateways, self.bucket = gateways, bucket
-        self.current: dict[str, bytes | None] = {}
-        # Writes without a definite response. Each may take effect once, at any later time.
-        self.unknown: dict[str, list[bytes | None]] = defaultdict(list)
+        self.gateways, self.bucket, self.ledger = gateways, bucket, ObjectLedger()
         self.writes: list[tuple[float, float]] = []
         self.failed_writes: list[tuple[float, float]] = []
         self.failures: list[str] = []
@@ -66,10 +63,12 @@ class Load(Background):
             wait_until(f"{path} is readable", lambda: self._read(random.choice(self.gateways), path), 30)
 
         with ThreadPoolExecutor(WRITERS) as pool:
-            list(pool.map(read_back, {*self.current, *self.unknown}))
-        listed = {f"{self.bucket}/{key}" for key in wait_until("a listing", lambda: self.gateways[0].keys(self.bucket))}
-        if different := listed ^ {path for path, body in self.current.items() if body is not None}:
-            self.violations.append(f"the listing and GET disagree on {sorted(different)[:10]}")
+            list(pool.map(read_back, list(self.ledger.entries)))
+        keys = wait_until("a listing", lambda: self.gateways[0].keys(self.bucket))
+        try:
+            self.ledger.check_listing(f"{self.bucket}/{key}" for key in keys)
+        except Violation as violation:
+            self.violations.append(str(violation))
         if self.violations:
             raise ScriptError(f"{len(self.violations)} violations: {self.violations[:10]}")
         latency = statistics.median(end - start for start, end in self.writes)
@@ -96,30 +95,16 @@ class Load(Background):
     def _write(self, s3: S3, path: str, body: bytes | None) -> None:
         start = time.monotonic()
         try:
-            if body is None:
-                call(s3, "DELETE", path)
-            elif random.random() < 0.1:
-                upload = upload_parts(s3, path, [body])
-                if "<Error" in (text := call(s3, "POST", upload.target, upload.completion)[1]):
-                    raise ScriptError(text)
-            else:
-                call(s3, "PUT", path, body)
+            self.ledger.write(s3, path, body, is_multipart=random.random() < 0.1)
         except (OSError, ScriptError) as error:
             if not isinstance(error, ConnectionRefusedError):
-                self.unknown[path].append(body)
                 self.failed_writes.append((start, time.monotonic()))
             raise
-        self.current[path] = body
         self.writes.append((start, time.monotonic()))
 
     def _read(self, s3: S3, path: str) -> bool:
-        status, _, body = s3.call("GET", path)
-        if status not in (200, 404):
-            raise ScriptError(f"GET {path} at {s3.address}: {status} {body[:300]!r}")
-        found, expected = body if status == 200 else None, self.current.get(path)
-        if found != expected and found in self.unknown[path]:
-            self.unknown[path].remove(found)
-        elif found != expected:
-            self.violations.append(f"{path} at {s3.address}: expected {expected!r:.40}, found {found!r:.40}")
-        self.current[path] = found
+        try:
+            self.ledger.read(s3, path)
+        except Violation as violation:
+            self.violations.append(str(violation))
         return True

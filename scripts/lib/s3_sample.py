@@ -51,6 +51,12 @@ class Upload:
     sha256: str
 
 
+class Refused(ScriptError):
+    def __init__(self, message: str, status: int) -> None:
+        super().__init__(message)
+        self.status = status
+
+
 def call(
     s3: S3, method: str, target: str, body: bytes | str = b"", headers: dict[str, str] | None = None
 ) -> tuple[Message, str]:
@@ -59,7 +65,7 @@ def call(
     data = body.encode() if isinstance(body, str) else body
     status, returned, text = s3.call(method, path, data, headers, query)
     if status not in (200, 204):
-        raise ScriptError(f"{method} {target} at {s3.address}: {status} {text[:300]!r}")
+        raise Refused(f"{method} {target} at {s3.address}: {status} {text[:300]!r}", status)
     return returned, text.decode(errors="replace")
 
 

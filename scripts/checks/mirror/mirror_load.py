@@ -1,10 +1,9 @@
 """Files and S3 versions at a site that is lost, and what its mirror must have of them."""
 
 import json
-import math
 import random
 
-from file_ledger import BackgroundLoad, FidApi, Ledger, S3Api, State
+from file_ledger import BackgroundLoad, FidApi, Ledger, S3Api
 from process import ScriptError
 from s3_client import S3
 from s3_sample import set_versioning
@@ -49,13 +48,14 @@ class SiteLedger(Ledger):
     def verify(self, cutoff: float) -> str:
         """Requires all that was acknowledged before `cutoff`. Afterwards, the ledger has what was found."""
         for file in self.files:
-            if (file.deleted_at if file.state is State.DELETED else file.stored_at) >= cutoff:
-                file.state = State.UNKNOWN
-        present, absent = len(self.stored()), sum(file.state is State.DELETED for file in self.files)
+            if file.changed_at >= cutoff:
+                file.doubt()
+        present, absent = len(self.stored()), sum(file.possible() == {None} for file in self.files)
         if not present or not absent:
             raise ScriptError("the load had no writes or no deletes before the last round")
         for file in self.files:
-            file.state, file.deleted_at = (State.STORED, math.inf) if self.read(file) else (State.DELETED, 0)
+            file.settle(file.uploaded if self.read(file) else None)
+            file.changed_at = 0
         return f"{present} files and versions are intact, and {absent} are absent as required"
 
     def require_new_fids(self) -> None:

@@ -21,8 +21,8 @@ import s3_bulk
 import slow_links
 from dulse_process import MASTER_PORT, S3_PORT
 from entry import run_check
-from file_ledger import Violation
 from launcher import wait_until
+from ledger import Violation
 from process import ScriptError
 from s3_client import S3
 from servers import say

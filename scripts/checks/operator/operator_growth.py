@@ -128,7 +128,7 @@ def drain_server(scene: Scene) -> bool:
     _require_success(site, "cluster", "drain", node.volume_address)
     scene.traffic.update_ledger()
     if only := [file for file, holders in site.ledger.holders(site.nodes).items() if holders == {node}]:
-        raise Violation("drain-leaves-last-copy", f"{node} is drained, and only it has {only[0].fid}")
+        raise Violation("drain-leaves-last-copy", f"{node} is drained, and only it has {only[0].name}")
     time.sleep(scene.random.uniform(0, AFTERMATH_S))
     if node.has_master:
         site.note(f"cancel the drain of {node}")

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from operator_nodes import Node
 
+import file_ledger
 from seeds import Violation
 from servers import request
 
@@ -35,30 +36,26 @@ class Response:
         return f"{self.status or 'no response:'} {self.body[:limit_bytes].decode(errors='replace').strip()}"
 
 
-@dataclass(eq=False)
-class File:
-    fid: str
-    content: bytes
-    # The replicas that the cluster had promised when it took the file.
-    replicas: int
-    # The operator has destroyed its last copy. It stays in the ledger until the loss has been named.
-    is_destroyed: bool = False
-    # The operator has agreed to go on without it. It need not be served, but its copies must still be kept.
-    is_given_up: bool = False
-    # The masters have had the time to raise its volume's mark past it.
-    is_marked: bool = False
-
-    @property
-    def volume(self) -> int:
-        return int(self.fid.split(",")[0])
+class File(file_ledger.File):
+    def __init__(self, fid: str, content: bytes, replicas: int) -> None:
+        super().__init__(fid, content)
+        self.content = content
+        # The replicas that the cluster had promised when it took the file.
+        self.replicas = replicas
+        # The operator has destroyed its last copy. It stays in the ledger until the loss has been named.
+        self.is_destroyed = False
+        # The operator has agreed to go on without it. It need not be served, but its copies must still be kept.
+        self.is_given_up = False
+        # The masters have had the time to raise its volume's mark past it.
+        self.is_marked = False
 
 
-class Ledger:
+class DiskLedger(file_ledger.Ledger[File]):
     def __init__(self) -> None:
-        self.files: list[File] = []
+        super().__init__()
         self.uploads = self.written_off = self.unprotected = 0
 
-    def upload(self, master: str, replicas: int, query: str = "") -> Response:
+    def submit(self, master: str, replicas: int, query: str = "") -> Response:
         content = os.urandom(FILE_BYTES)
         response = send(master, f"/submit{query}", content)
         if response.status == 201:
@@ -90,7 +87,7 @@ class Ledger:
             if not missing:
                 return
             time.sleep(LOOK_PAUSE_S)
-        fids = ", ".join(sorted(file.fid for file in missing))
+        fids = ", ".join(sorted(file.name for file in missing))
         raise Violation("last-copy-discarded", f"no disk has {fids}, which the operator has not destroyed")
 
     def note_destruction(self, nodes: Iterable[Node]) -> None:

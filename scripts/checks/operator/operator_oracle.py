@@ -63,7 +63,7 @@ class Observation:
 
     def read(self, address: str, file: File) -> Response:
         if (address, file) not in self._reads:
-            self._reads[address, file] = send(address, f"/{file.fid}")
+            self._reads[address, file] = send(address, f"/{file.name}")
         response = self._reads[address, file]
         return self.read(response.location, file) if response.location not in ("", address) else response
 
@@ -90,7 +90,7 @@ class Observation:
 
     def describe(self, file: File) -> str:
         places = sorted(f"{node} at {node.machine}" + " (down)" * (not node.is_awake) for node in self.holders[file])
-        return f"{file.fid} is on {', '.join(places) or 'no disk'}"
+        return f"{file.name} is on {', '.join(places) or 'no disk'}"
 
 
 def audit(site: Site) -> dict[Node, Status]:
@@ -212,7 +212,7 @@ def _denials(seen: Observation, address: str, excused: set[int]) -> Iterator[Con
         response = seen.read(address, file)
         if response.status is None:
             return
-        if response.status == 404 or (response.status == 200 and response.body != file.content):
+        if response.status == 404 or (response.status == 200 and not file.allows(response.body)):
             what = "other bytes" if response.status == 200 else response
             detail = f"{address} is ready, and returns {what} although {seen.describe(file)}"
             yield Contradiction("ready-denies-file", f"{address} {file.volume}", detail)
@@ -300,6 +300,6 @@ def _failed_requests(seen: Observation, master: Node, *, is_ours: bool = True) -
         yield Contradiction("healthy-upload-fails", str(master), f"an upload through {master} gets {response}")
     for file in seen.sample:
         response = seen.read(master.master_address, file)
-        if response.body != file.content:
+        if not file.allows(response.body):
             detail = f"a read through {master} gets {response} although {seen.describe(file)}"
             yield Contradiction("healthy-read-fails", f"{master} {file.volume}", detail)

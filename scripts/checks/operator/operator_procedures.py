@@ -130,7 +130,7 @@ def shrink(turn: Turn) -> bool:
         insist(site, "cluster", "masters", "remove", node.master_address)
         node.halt()
         if only := [file for file, holders in site.ledger.holders(site.nodes).items() if holders == {node}]:
-            raise Violation("drain-leaves-last-copy", f"{node} is drained, and only it has {only[0].fid}")
+            raise Violation("drain-leaves-last-copy", f"{node} is drained, and only it has {only[0].name}")
         site.real_masters -= {node.master_inode()}
         site.discard(node)
     site.lost.clear()

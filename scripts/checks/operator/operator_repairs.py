@@ -79,7 +79,7 @@ def _upload(site: Site, master: Node, query: str) -> None:
     """A file of the ledger, and a large one that may get a bad sector."""
     address = master.master_address
     wait_until("an upload", lambda: send(address, f"/submit{query}", os.urandom(FILLER_BYTES)).status == 201, 60)
-    wait_until("an upload", lambda: site.ledger.upload(address, REPLICAS, query).status == 201, 60)
+    wait_until("an upload", lambda: site.ledger.submit(address, REPLICAS, query).status == 201, 60)
 
 
 def _disk_of(node: Node) -> FaultyDisk:
@@ -173,7 +173,7 @@ def _require_files(site: Site, nodes: list[Node]) -> None:
     unread = list(site.ledger.files)
     deadline = time.monotonic() + READ_LIMIT_S
     address = nodes[0].volume_address
-    while unread := [file for file in unread if send(address, f"/{file.fid}").body != file.content]:
+    while unread := [file for file in unread if not file.allows(send(address, f"/{file.name}").body)]:
         if time.monotonic() > deadline:
-            raise Violation("unreadable", f"{unread[0].fid} at {address}: {send(address, f'/{unread[0].fid}')}")
+            raise Violation("unreadable", f"{unread[0].name} at {address}: {send(address, f'/{unread[0].name}')}")
         time.sleep(1)

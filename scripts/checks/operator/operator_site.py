@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 
 from operator_claims import Status, status_of
-from operator_ledger import File, Ledger, Response
+from operator_ledger import DiskLedger, File, Response
 from operator_nodes import SET_ASIDE, Flags, Node, Role, base_environment, start
 
 from isolation import set_host_names
@@ -61,7 +61,7 @@ class Site:
         # Addresses at which a directory was destroyed. Only these may be forgotten while a node has them.
         self.lost_addresses: set[str] = set()
         self.undos: list[Undo] = []
-        self.ledger = Ledger()
+        self.ledger = DiskLedger()
         self.journal: list[str] = []
         self.step = 0
         self.cluster: str | None = None
@@ -179,7 +179,7 @@ class Site:
     def upload(self, master: Node) -> Response:
         if all(node.flags.get("default-replication") == "000" for node in self.masters()):
             self.promised_replicas = 1
-        return self.ledger.upload(master.master_address, self.promised_replicas)
+        return self.ledger.submit(master.master_address, self.promised_replicas)
 
     def note_health(self, statuses: dict[Node, Status]) -> None:
         """All masters are healthy, and the oracle agrees: from now on they answer for what they have."""

@@ -5,7 +5,6 @@ import os
 import re
 import threading
 import time
-import zlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from operator_nodes import Node
 from operator_site import Site
 
 from dulse_process import S3_PORT
+from ledger import Entry
 from s3_client import S3
 from s3_server import ACCESS_KEY, SECRET_KEY
 
@@ -49,13 +49,6 @@ class Request:
         return not self.stores_data and (self.failure or "").startswith((OTHER_BYTES, "404"))
 
 
-@dataclass(frozen=True)
-class StoredObject:
-    key: str
-    size_bytes: int
-    checksum: int
-
-
 class RequestFailed(Exception):
     pass
 
@@ -66,7 +59,7 @@ class Traffic:
     def __init__(self, site: Site, is_up: Callable[[Node], bool]) -> None:
         self.site = site
         self.is_up = is_up
-        self.objects: list[StoredObject] = []
+        self.objects: list[Entry] = []
         self._files: list[File] = []
         self._random = Random(f"{site.seed} traffic")
         self._pool = ThreadPoolExecutor(MAX_REQUESTS)
@@ -135,7 +128,7 @@ class Traffic:
             offer("read by fid", choose(servers), partial(_read_file, file=choose(self._files)), stores_data=False)
         if gateways := self.gateways():
             offer("S3 PUT", choose(gateways), self._put_object, stores_data=True)
-            if small := [it for it in self.objects if it.size_bytes == SMALL_OBJECT_BYTES]:
+            if small := list(filter(_is_small, self.objects)):
                 offer("S3 GET", choose(gateways), partial(_read_object, stored=choose(small)), stores_data=False)
         return requests
 
@@ -176,17 +169,21 @@ class Traffic:
             _element(_call(gateway, "POST", key, iter([parts]), len(parts), query=upload), "ETag")
         else:
             put()
-        self.objects.append(StoredObject(key, size_bytes, zlib.crc32(content)))
+        self.objects.append(Entry(key, content))
 
 
 def _read_file(server: Node, file: File) -> None:
-    if require_status(call_fid(server.volume_address, "GET", file.fid), 200).body != file.content:
-        raise RequestFailed(f"{OTHER_BYTES} for {file.fid}")
+    if not file.allows(require_status(call_fid(server.volume_address, "GET", file.name), 200).body):
+        raise RequestFailed(f"{OTHER_BYTES} for {file.name}")
 
 
-def _read_object(gateway: Node, stored: StoredObject) -> None:
-    if zlib.crc32(_call(gateway, "GET", stored.key).body) != stored.checksum:
-        raise RequestFailed(f"{OTHER_BYTES} for {stored.key}")
+def _is_small(stored: Entry) -> bool:
+    return stored.acknowledged is not None and stored.acknowledged.size_bytes == SMALL_OBJECT_BYTES
+
+
+def _read_object(gateway: Node, stored: Entry) -> None:
+    if not stored.allows(_call(gateway, "GET", stored.name).body):
+        raise RequestFailed(f"{OTHER_BYTES} for {stored.name}")
 
 
 def call_fid(address: str, method: str, path: str, body: bytes | None = None) -> Response:

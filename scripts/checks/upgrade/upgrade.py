@@ -35,8 +35,8 @@ from upgrade_procedure import RolledBackUpgrade, Upgrade
 from upgrade_unfinalized import RaiseByNewLeader, RaiseByOldLeader
 
 from entry import run_check
-from file_ledger import Violation
 from isolation import isolate
+from ledger import Violation
 from release import released_binary
 from servers import say
 

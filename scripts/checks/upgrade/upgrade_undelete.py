@@ -1,12 +1,11 @@
 """A load that deletes, vacuums and undeletes files, some of them so large that a master splits them."""
 
-import hashlib
 import random
 from functools import partial
 
 from background import Background
 from dulse_process import Admin, Dulse
-from file_ledger import FidApi, File, Ledger, RequestFailed, State, retry
+from file_ledger import FidApi, File, Ledger, RequestFailed, retry
 from s3_deployment import Deployment
 
 QUERY = "collection=undeleted"
@@ -42,7 +41,7 @@ class UndeleteLoad(Background):
         # It compresses well, and no two chunks are equal.
         body = b"".join(random.randbytes(16).hex().encode().ljust(1 << 20, b".") for _ in range(LARGE_MIB))
         name = retry(partial(FidApi(lambda: [server.master], QUERY, LARGE_LIMIT_S).upload, body))
-        file = File(FidApi(self.api.masters, QUERY, LARGE_LIMIT_S), name, len(body), hashlib.sha256(body).digest())
+        file = File(name, body, FidApi(self.api.masters, QUERY, LARGE_LIMIT_S))
         self.ledger.files.append(file)
         retry(partial(self.ledger.read, file))
         if self.large:
@@ -92,10 +91,10 @@ class UndeleteLoad(Background):
 
     def _undelete(self, files: list[File]) -> None:
         for file in files:
-            file.state = State.UNKNOWN
+            file.doubt()
         self._run("undelete", *self.flags, *(file.name for file in files))
         for file in files:
-            file.state = State.STORED
+            file.settle(file.uploaded)
             self.succeeded.append("undelete")
 
     def _run(self, *words: str) -> None:

@@ -1,7 +1,6 @@
 """The upgrade of a cluster that was never finalized with the last release, and so is raised automatically."""
 
 import argparse
-import hashlib
 import json
 import shutil
 from pathlib import Path
@@ -9,8 +8,9 @@ from pathlib import Path
 from upgrade_procedure import Upgrade
 
 from dulse_process import Dulse
-from file_ledger import Api, File, State, Violation
+from file_ledger import Api, File
 from launcher import run, wait_until
+from ledger import Violation
 from release import RELEASE
 from s3_deployment import Deployment
 from servers import get_json, say
@@ -73,8 +73,7 @@ class RaiseByOldLeader(Upgrade):
             if (it["user"], it["status"], it["request_headers"]) == ("root", 200, {}) and "?" not in it["target"]
         ]
         for api, name, text in stored:
-            body, state = (b"", State.DELETED) if text is None else (text.encode(), State.STORED)
-            self.ledger.files.append(File(api, name, len(body), hashlib.sha256(body).digest(), state=state))
+            self.ledger.files.append(File(name, None if text is None else text.encode(), api))
 
     def upgrade(self, host: Dulse) -> None:
         if host is self.cluster.servers[0]:

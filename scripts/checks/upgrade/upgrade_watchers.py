@@ -8,8 +8,8 @@ from typing import Self
 
 from background import Background
 from dulse_process import Dulse
-from file_ledger import Violation
 from launcher import wait_until
+from ledger import Violation
 from s3_deployment import Deployment
 from volume_placement import Placement, placements
 
