@@ -15,11 +15,12 @@ mod recovery;
 mod server;
 
 pub use crate::http::console_routes;
+pub use dulse_master_core::config::{MasterConfig, MasterOptions};
 pub use dulse_master_core::{
     catalog_service::CatalogService, cluster::boards::Colocation, placement::check_copies,
 };
 pub use dulse_master_raft::{
-    config::{MasterConfig, MasterOptions, VolumesBeside},
+    config::{RaftOptions, VolumesBeside},
     raft::{Survivor, SurvivorError, UnusedCluster},
 };
 pub use server::{BoundMaster, Master, MasterStartError};

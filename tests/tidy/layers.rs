@@ -65,6 +65,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "coding",
             "control",
             "cluster",
+            "config",
             "plan",
             "volume_layout",
             "placement",

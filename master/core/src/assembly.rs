@@ -11,9 +11,7 @@ use axum::{
     middleware::{self, Next},
     response::Response,
 };
-use dulse_master_raft::{
-    cluster_state::desired::DefaultReplication, config::MasterConfig, raft::Raft,
-};
+use dulse_master_raft::{cluster_state::desired::DefaultReplication, raft::Raft};
 use dulse_shared::{
     clock::Clock,
     history::{History, Look},
@@ -41,6 +39,7 @@ use crate::{
         upgrade,
     },
     coding::{self, Coordinator},
+    config::MasterConfig,
     control::{
         cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, progress,
         reachability, replication::ReplicationController,

@@ -23,6 +23,7 @@ pub mod assign;
 pub mod catalog_service;
 pub mod cluster;
 pub mod coding;
+pub mod config;
 pub mod control;
 pub mod convergence;
 mod gauges;

@@ -10,13 +10,11 @@ use axum::{Extension, Router};
 use dulse_master_core::{
     assembly::{serve, serving, spawn_loops},
     catalog_service::CatalogService,
+    config::MasterConfig,
     convergence,
     http::{HttpState, LocalServer, lookup::detour_route, public_router},
 };
-use dulse_master_raft::{
-    config::MasterConfig,
-    raft::{DamagedMaster, Raft, RaftConfig},
-};
+use dulse_master_raft::raft::{DamagedMaster, Raft, RaftConfig};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -140,7 +138,7 @@ impl Master {
             peers: bound.config.peers.clone(),
             client: client.clone(),
             beside: bound.config.beside.clone(),
-            options: bound.config.options,
+            options: bound.config.options.raft,
         };
         let (bound, raft) = bound.start_raft(raft_config, tasks).await?;
         let BoundMaster { config, public, cluster, .. } = bound;

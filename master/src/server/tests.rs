@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use dulse_master_core::testing::{foreign, heartbeat, report};
-use dulse_master_raft::config::{MasterConfig, MasterOptions};
+use dulse_master_core::{
+    config::{MasterConfig, MasterOptions},
+    testing::{foreign, heartbeat, report},
+};
 use dulse_shared::{
     clock::Clock,
     net::{

@@ -3,7 +3,7 @@
 use std::{num::NonZeroU32, ops::RangeInclusive, time::Duration};
 
 use clap::Args;
-use dulse_master::MasterOptions;
+use dulse_master::RaftOptions;
 use dulse_shared::duration::parse_duration;
 
 use super::values::parse_interval;
@@ -12,15 +12,15 @@ use super::values::parse_interval;
 pub struct RaftArgs {
     /// Raft election timeout, 500ms to 30s [default: from disk and network latency, 500ms on a LAN].
     #[arg(long, value_name = "TIME", env = "DULSE_RAFT_ELECTION_TIMEOUT",
-        value_parser = |text: &str| parse_timer(text, MasterOptions::ELECTION_TIMEOUTS))]
+        value_parser = |text: &str| parse_timer(text, RaftOptions::ELECTION_TIMEOUTS))]
     raft_election_timeout: Option<Duration>,
     /// Time between the leader's heartbeats, 10ms to 150ms.
     #[arg(long, value_name = "TIME", env = "DULSE_RAFT_HEARTBEAT_INTERVAL", default_value = "125ms",
-        value_parser = |text: &str| parse_timer(text, MasterOptions::HEARTBEAT_INTERVALS))]
+        value_parser = |text: &str| parse_timer(text, RaftOptions::HEARTBEAT_INTERVALS))]
     raft_heartbeat_interval: Duration,
     /// Raft log entries between two snapshots; at least a fifth as many are kept for lagging followers.
     #[arg(long, value_name = "N", env = "DULSE_RAFT_SNAPSHOT_ENTRIES",
-        default_value_t = MasterOptions::default().snapshot_entries)]
+        default_value_t = RaftOptions::default().snapshot_entries)]
     raft_snapshot_entries: NonZeroU32,
     /// Time between two scrubs of the S3 catalog; 0 scrubs only at start [default: 1h for each 512 MiB, up to a week].
     #[arg(long, value_name = "TIME", env = "DULSE_CATALOG_SCRUB_INTERVAL",
@@ -29,8 +29,8 @@ pub struct RaftArgs {
 }
 
 impl RaftArgs {
-    pub fn options(&self) -> MasterOptions {
-        let mut options = MasterOptions::default();
+    pub fn options(&self) -> RaftOptions {
+        let mut options = RaftOptions::default();
         options.election_timeout = self.raft_election_timeout;
         options.heartbeat_interval = self.raft_heartbeat_interval;
         options.snapshot_entries = self.raft_snapshot_entries;

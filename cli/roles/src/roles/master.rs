@@ -102,7 +102,8 @@ pub(super) fn master_options(
     args: &ClusterArgs,
     fid_api: FidApiArgs,
 ) -> Result<MasterOptions, Exit> {
-    let mut options = args.coding.apply(args.raft.options());
+    let mut options = args.coding.apply(MasterOptions::default());
+    options.raft = args.raft.options();
     options.admin_key = args.admin_token.key()?;
     options.s3_only = fid_api.s3_only;
     options.trusted_uploads_only = args.trusted_uploads_only;

@@ -41,7 +41,7 @@ use super::{
 use crate::{
     catalog::{CATALOG_FILE, Catalog},
     cluster_state::Command,
-    config::MasterOptions,
+    config::RaftOptions,
     storage::bad_sector,
 };
 
@@ -292,9 +292,9 @@ pub(super) async fn assign_cluster_id(raft: &Raft) -> Result<(), ProposeError> {
     Ok(())
 }
 
-fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String> {
-    let timeouts = MasterOptions::ELECTION_TIMEOUTS;
-    let heartbeats = MasterOptions::HEARTBEAT_INTERVALS;
+fn core_config(timing: Timing, options: RaftOptions) -> Result<Config, String> {
+    let timeouts = RaftOptions::ELECTION_TIMEOUTS;
+    let heartbeats = RaftOptions::HEARTBEAT_INTERVALS;
     if !timeouts.contains(&timing.election_timeout) || !heartbeats.contains(&timing.heartbeat) {
         return Err(format!(
             "the election timeout must be in {timeouts:?} and the heartbeat interval in \
@@ -349,7 +349,7 @@ mod tests {
     fn only_timers_within_their_limits_make_a_configuration() {
         for (ms, is_valid) in [(0, false), (499, false), (500, true), (30_000, true)] {
             let election_timeout = Some(Duration::from_millis(ms));
-            let options = MasterOptions { election_timeout, ..MasterOptions::default() };
+            let options = RaftOptions { election_timeout, ..RaftOptions::default() };
             let timing = Timing::new(&options, Duration::ZERO, Duration::ZERO);
             assert_eq!(core_config(timing, options).is_ok(), is_valid, "{ms}");
         }

@@ -47,7 +47,7 @@ use super::{
 };
 use crate::{
     catalog::Catalog,
-    config::{MasterOptions, VolumesBeside},
+    config::{RaftOptions, VolumesBeside},
     storage::presence,
 };
 
@@ -67,7 +67,7 @@ pub struct RaftConfig {
     pub client: PeerClient,
     /// The volume servers in the same process, if they already belong to a cluster.
     pub beside: Option<VolumesBeside>,
-    pub options: MasterOptions,
+    pub options: RaftOptions,
 }
 
 /// A handle to this master's Raft node. Clones are cheap, and refer to the same node.
@@ -245,7 +245,7 @@ impl Raft {
         });
     }
 
-    fn spawn_maintenance(&self, options: MasterOptions, tasks: &Tasks) {
+    fn spawn_maintenance(&self, options: RaftOptions, tasks: &Tasks) {
         let raft = self.clone();
         self.spawn("catalog maintenance", tasks, async move {
             tokio::join!(

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_master_raft::{cluster_state::ClusterState, config::MasterOptions};
+use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::backoff::doubled;
 use dulse_shared::{
     clock::BootTime,
@@ -25,7 +25,10 @@ use dulse_shared::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::plan::coding::{CodingView, VolumeFacts};
+use crate::{
+    config::MasterOptions,
+    plan::coding::{CodingView, VolumeFacts},
+};
 
 /// The maximum backoff between two attempts at erasure coding work on a volume.
 const MAX_PAUSE: Duration = Duration::from_secs(20 * 60);

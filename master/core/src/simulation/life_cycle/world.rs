@@ -13,7 +13,6 @@ use dulse_master_raft::{
         Command, Recoding,
         desired::{DefaultReplication, DesiredChange, Proposal},
     },
-    config::MasterOptions,
     finding::Verdict,
 };
 use dulse_shared::{
@@ -38,6 +37,7 @@ use crate::{
         boards::{CodingSurvey, ConvergenceSettings},
     },
     coding::CodingPlanner,
+    config::MasterOptions,
     control::{
         heartbeat::receive,
         replication::{RepairPlanner, Round},

@@ -15,15 +15,14 @@ use dulse_shared::{clock::Clock, net::address::ServerAddress};
 use futures_util::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 
-use crate::config::MasterOptions;
+use crate::config::RaftOptions;
 
 /// The read lease: how long a leader serves reads after a quorum acknowledged it. No master votes
 /// for another candidate within 300 ms of hearing from a leader, which is the wait of release 0.3.0
 /// after a restart. The lease is shorter, because clocks may run at different rates.
 pub(in crate::raft) const LEASE: Duration = Duration::from_millis(250);
 /// The election timeout on a LAN, and the shortest that can be set.
-pub(in crate::raft) const MIN_ELECTION_TIMEOUT: Duration =
-    *MasterOptions::ELECTION_TIMEOUTS.start();
+pub(in crate::raft) const MIN_ELECTION_TIMEOUT: Duration = *RaftOptions::ELECTION_TIMEOUTS.start();
 
 /// The longest election timeout that is derived from measured latency.
 const MAX_MEASURED_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,7 +56,7 @@ pub(in crate::raft) struct Timing {
 
 impl Timing {
     pub(in crate::raft) fn new(
-        options: &MasterOptions,
+        options: &RaftOptions,
         sync: Duration,
         round_trip: Duration,
     ) -> Self {
@@ -70,7 +69,7 @@ impl Timing {
     /// Derives the timers from the measured sync latency in `dir` and the round trip to the
     /// farthest of `peers`.
     pub(in crate::raft) async fn measure(
-        options: &MasterOptions,
+        options: &RaftOptions,
         dir: &Path,
         peers: &[ServerAddress],
     ) -> io::Result<Self> {
@@ -141,7 +140,7 @@ mod tests {
     fn the_election_timeout_follows_disk_and_network_unless_it_is_set() {
         let ms = Duration::from_millis;
         let timeout = |election_timeout, sync, round_trip| {
-            let options = MasterOptions { election_timeout, ..MasterOptions::default() };
+            let options = RaftOptions { election_timeout, ..RaftOptions::default() };
             Timing::new(&options, ms(sync), ms(round_trip)).election_timeout.as_millis()
         };
         assert_eq!(timeout(None, 1, 1), 500);

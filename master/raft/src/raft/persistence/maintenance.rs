@@ -9,7 +9,7 @@ use super::{
     retention::{SINGLE_MASTER_LOG_BYTES, kept_log_bytes, min_kept_entries},
     state_machine::flush,
 };
-use crate::{catalog::Catalog, config::MasterOptions, raft::node::Raft};
+use crate::{catalog::Catalog, config::RaftOptions, raft::node::Raft};
 
 const TICK: Duration = Duration::from_secs(1);
 /// The pause before retrying an update of the files that failed, probably for lack of disk space.
@@ -35,7 +35,7 @@ pub(in crate::raft) async fn flush_and_snapshot(raft: &Raft) {
 
 /// Purges the log after each snapshot, down to what a returning master should find. Runs until the
 /// node stops.
-pub(in crate::raft) async fn purge_log(raft: &Raft, options: &MasterOptions) {
+pub(in crate::raft) async fn purge_log(raft: &Raft, options: &RaftOptions) {
     let mut snapshots = raft.retention.snapshots();
     snapshots.mark_changed();
     while snapshots.changed().await.is_ok() {

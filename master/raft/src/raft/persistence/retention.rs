@@ -13,7 +13,7 @@ use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
-use crate::config::MasterOptions;
+use crate::config::RaftOptions;
 
 /// The size of the log since the last snapshot at which a new one is due, however few the entries.
 const DUE_BYTES: usize = 16 << 20;
@@ -34,7 +34,7 @@ const CATALOG_BYTES_PER_LOG_BYTE: u64 = 10;
 const MEMORY_PER_LOG_BYTE: u64 = 2;
 
 /// The entries before a snapshot that are always kept, for followers that lag only a little.
-pub(in crate::raft) fn min_kept_entries(options: &MasterOptions) -> u64 {
+pub(in crate::raft) fn min_kept_entries(options: &RaftOptions) -> u64 {
     u64::from(options.snapshot_entries.get()) / 5
 }
 

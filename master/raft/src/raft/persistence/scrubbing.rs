@@ -10,7 +10,7 @@ use tokio::{
 use super::maintenance::report;
 use crate::{
     catalog::{Scrub, ScrubStep, is_corrupt},
-    config::MasterOptions,
+    config::RaftOptions,
     raft::node::Raft,
 };
 
@@ -25,7 +25,7 @@ const BYTES_PER_INTERVAL: u64 = 512 << 20;
 const MAX_SCALED_INTERVAL: Duration = Duration::from_hours(7 * 24);
 
 /// Scrubs the catalog once the cluster serves, and then after each interval, unless that is zero.
-pub(in crate::raft) async fn run(raft: &Raft, options: &MasterOptions) {
+pub(in crate::raft) async fn run(raft: &Raft, options: &RaftOptions) {
     while raft.status.leader().is_none() {
         sleep(LEADER_POLL).await;
     }
@@ -44,7 +44,7 @@ pub(in crate::raft) async fn run(raft: &Raft, options: &MasterOptions) {
     }
 }
 
-fn interval(options: &MasterOptions, catalog_bytes: u64) -> Duration {
+fn interval(options: &RaftOptions, catalog_bytes: u64) -> Duration {
     if !options.is_scrub_interval_implicit {
         return options.scrub_interval;
     }
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn only_the_default_interval_grows_with_the_catalog() {
         let hours = |is_scrub_interval_implicit| {
-            let options = MasterOptions { is_scrub_interval_implicit, ..MasterOptions::default() };
+            let options = RaftOptions { is_scrub_interval_implicit, ..RaftOptions::default() };
             [0, 1 << 30, 1 << 40].map(|bytes| interval(&options, bytes).as_secs() / 3_600)
         };
         assert_eq!(hours(true), [1, 2, 168]);

@@ -29,7 +29,7 @@ use tokio::net::TcpListener;
 
 use super::{LIMIT, address, eventually, free_port, grant, granted, interception::intercepted};
 use crate::{
-    config::MasterOptions,
+    config::RaftOptions,
     key_range::KeyRange,
     raft::{
         ProposeError, Raft, RaftConfig, bootstrap,
@@ -53,10 +53,10 @@ struct Member {
 
 impl Member {
     async fn open(dir: PathBuf, port: u16, cuts: &Cuts) -> Self {
-        Self::open_with(dir, port, cuts, MasterOptions::default()).await
+        Self::open_with(dir, port, cuts, RaftOptions::default()).await
     }
 
-    async fn open_with(dir: PathBuf, port: u16, cuts: &Cuts, options: MasterOptions) -> Self {
+    async fn open_with(dir: PathBuf, port: u16, cuts: &Cuts, options: RaftOptions) -> Self {
         let tasks = Tasks::new();
         let mut here = address(9333);
         here.cluster_port = port;
@@ -125,10 +125,10 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        Self::start_with(MasterOptions::default()).await
+        Self::start_with(RaftOptions::default()).await
     }
 
-    async fn start_with(options: MasterOptions) -> Self {
+    async fn start_with(options: RaftOptions) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let cuts = Cuts::default();
         let mut members = Vec::new();
@@ -337,7 +337,7 @@ async fn a_leader_that_is_stopped_hands_over_first() {
     // A handover gives up after one election timeout, and a busy machine needs more than the default.
     let election_timeout = Some(Duration::from_secs(5));
     let mut cluster =
-        Cluster::start_with(MasterOptions { election_timeout, ..MasterOptions::default() }).await;
+        Cluster::start_with(RaftOptions { election_timeout, ..RaftOptions::default() }).await;
     let next = cluster.grant(10).await.end;
     let leader = cluster.leader().await;
     let leaving = cluster.members.remove(leader);
