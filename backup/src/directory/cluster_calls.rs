@@ -7,7 +7,8 @@ use dulse_shared::{
     id::VolumeId,
     net::routes,
     wire::{
-        ClusterIntent, NextIds, RestoreTarget, RestoreVolume, RestoredSetting, mirror::MirrorReport,
+        ClusterIntent, NextIds, RestoreTarget, RestoreVolume, RestoredSetting,
+        status::DestinationReport,
     },
 };
 
@@ -41,7 +42,7 @@ pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientErro
 }
 
 /// Updates a mirror's entry in the cluster's status.
-pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
+pub async fn report_mirror(client: &Client, report: &DestinationReport) -> Result<(), ClientError> {
     client.post_to_the_leader(routes::MIRROR, report, CALL_LIMIT).await
 }
 

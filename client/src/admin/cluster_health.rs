@@ -32,8 +32,8 @@ pub const STARTING_LIMIT: Duration = Duration::from_secs(20);
 /// The polling interval while the cluster is starting.
 const STARTING_PAUSE: Duration = Duration::from_millis(200);
 
-/// The cluster as one master sees it.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+/// The cluster as one master sees it: the response of `/cluster/health`.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ClusterHealth {
     /// The overall health: `healthy`, `at_risk` or `unavailable`.
     pub verdict: String,
@@ -54,13 +54,6 @@ pub struct ClusterHealth {
     pub servers: Vec<HealthyServer>,
     /// The number of volumes in each state.
     pub volumes: BTreeMap<String, usize>,
-}
-
-/// The full response of `/cluster/health`.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct HealthReport {
-    #[serde(flatten)]
-    pub health: ClusterHealth,
     #[serde(default)]
     pub feature_level: FeatureLevel,
     /// Messages that ask for the operator's attention but do not affect the health verdict.
@@ -85,7 +78,7 @@ pub struct HealthReport {
     pub space: Option<Space>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_copies: Option<PendingCopies>,
-    /// The data directories of each server in `health`, in the same order.
+    /// The data directories of each of `servers`, in the same order.
     #[serde(skip)]
     pub server_dirs: Vec<Vec<DirReport>>,
     #[serde(default)]
@@ -100,16 +93,26 @@ pub struct HealthReport {
     pub verbatim: Map<String, Value>,
 }
 
-impl HealthReport {
+impl ClusterHealth {
+    /// Whether the verdict is `healthy`.
+    pub fn is_healthy(&self) -> bool {
+        self.verdict == "healthy"
+    }
+
+    /// The number of volume servers in the state `alive`.
+    pub fn alive(&self) -> usize {
+        self.servers.iter().filter(|server| server.is_alive()).count()
+    }
+
     /// The health as pages and commands show it.
     pub fn state(&self) -> HealthState {
         let findings = self.all_findings().map(|(finding, _)| finding);
-        HealthState::of(self.health.verdict == "unavailable", findings)
+        HealthState::of(self.verdict == "unavailable", findings)
     }
 
     /// The findings and then the notices, each with its message.
     pub fn all_findings(&self) -> impl Iterator<Item = (FindingSummary<'_>, &str)> {
-        let findings = self.health.findings.iter().map(|it| (&*it.code, &*it.sentence, false));
+        let findings = self.findings.iter().map(|it| (&*it.code, &*it.sentence, false));
         let notices = self.notices.iter().map(|it| (&*it.code, &*it.sentence, true));
         findings.chain(notices).map(|(code, sentence, is_notice)| {
             (
@@ -204,20 +207,8 @@ impl HealthyServer {
     }
 }
 
-impl ClusterHealth {
-    /// Whether the verdict is `healthy`.
-    pub fn is_healthy(&self) -> bool {
-        self.verdict == "healthy"
-    }
-
-    /// The number of volume servers in the state `alive`.
-    pub fn alive(&self) -> usize {
-        self.servers.iter().filter(|server| server.is_alive()).count()
-    }
-}
-
 /// Queries all masters concurrently. Returns the leader's report if possible, otherwise another master's.
-pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
+pub async fn fetch(client: &Client) -> Result<ClusterHealth, ClientError> {
     let addresses = client.masters().addresses();
     let mut asked: FuturesUnordered<_> =
         addresses.iter().map(|address| ask(client, address)).collect();
@@ -225,27 +216,26 @@ pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
     while let Some(said) = asked.next().await {
         // Prefer a master that knows the cluster id: one that is still waiting to join knows
         // nothing of the cluster.
-        let rank = |report: &Result<HealthReport, ClientError>| {
-            report.as_ref().ok().map(|report| report.health.cluster.is_some())
+        let rank = |report: &Result<ClusterHealth, ClientError>| {
+            report.as_ref().ok().map(|report| report.cluster.is_some())
         };
         if rank(&said) >= rank(&seen) {
             seen = said;
         }
-        if seen.as_ref().is_ok_and(|status| !status.health.leader.is_empty()) {
+        if seen.as_ref().is_ok_and(|status| !status.leader.is_empty()) {
             break;
         }
     }
     let status = seen.map_err(|error| client.masters().describe(error))?;
-    let health = &status.health;
-    if health.is_leader || health.leader.is_empty() {
+    if status.is_leader || status.leader.is_empty() {
         return Ok(status);
     }
-    Ok(ask(client, &health.leader).await.unwrap_or(status))
+    Ok(ask(client, &status.leader).await.unwrap_or(status))
 }
 
 /// Like [`fetch`], with the addresses of refused clients. A master gives them only to a trusted client,
 /// so they are asked for on a cluster port, and left out if none admits this client.
-pub async fn fetch_with_addresses(client: &Client) -> Result<HealthReport, ClientError> {
+pub async fn fetch_with_addresses(client: &Client) -> Result<ClusterHealth, ClientError> {
     let mut status = fetch(client).await?;
     if status.notices.iter().all(|it| it.code != FindingCode::UntrustedClients.as_str()) {
         return Ok(status);
@@ -268,7 +258,7 @@ pub async fn fetch_with_addresses(client: &Client) -> Result<HealthReport, Clien
 
 /// Like [`fetch`], but waits while the cluster is starting, because its findings are unknown until
 /// then. Returns the report of a starting cluster only after [`STARTING_LIMIT`].
-pub async fn fetch_once_started(client: &Client) -> Result<HealthReport, ClientError> {
+pub async fn fetch_once_started(client: &Client) -> Result<ClusterHealth, ClientError> {
     let until = Instant::now() + STARTING_LIMIT;
     loop {
         let status = fetch(client).await?;
@@ -279,14 +269,14 @@ pub async fn fetch_once_started(client: &Client) -> Result<HealthReport, ClientE
     }
 }
 
-pub(crate) async fn ask(client: &Client, address: &str) -> Result<HealthReport, ClientError> {
+pub(crate) async fn ask(client: &Client, address: &str) -> Result<ClusterHealth, ClientError> {
     let report: VerbatimReport = client.http().fetch_api(address, "/cluster/health", LIMIT).await?;
     Ok(report.0)
 }
 
 #[derive(Deserialize)]
 #[serde(try_from = "Map<String, Value>")]
-struct VerbatimReport(HealthReport);
+struct VerbatimReport(ClusterHealth);
 
 impl TryFrom<Map<String, Value>> for VerbatimReport {
     type Error = serde_json::Error;
@@ -297,13 +287,13 @@ impl TryFrom<Map<String, Value>> for VerbatimReport {
         let server_dirs =
             servers.map(|it| Vec::deserialize(&it["dirs"]).unwrap_or_default()).collect();
         fields.retain(|name, _| name == "findings" || name == "notices");
-        Ok(Self(HealthReport { verbatim: fields, server_dirs, ..report }))
+        Ok(Self(ClusterHealth { verbatim: fields, server_dirs, ..report }))
     }
 }
 
 impl Client {
     /// The cluster's health as reported by the leader, or by another master if the leader is unavailable.
     pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
-        Ok(fetch(self).await?.health)
+        fetch(self).await
     }
 }

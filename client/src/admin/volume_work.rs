@@ -136,7 +136,7 @@ impl<W: VolumeWork> Work<W> {
         volume: Option<VolumeId>,
         request: &W::Start,
     ) -> Result<Self, ClientError> {
-        let health = fetch_once_started(client).await?.health;
+        let health = fetch_once_started(client).await?;
         let (holders, missing) = match volume {
             Some(id) => (Some(client.lookup(id).await?), absent_servers(client, id).await?),
             None => (None, Vec::new()),

@@ -184,8 +184,6 @@ finding_codes! {
         "Remove the cause that the message gives";
     ShardsUnknown = "SHARDS_UNKNOWN", Notice,
         "Recover it from a server with its stub, or export it";
-    ErasureCodingWaits = "ERASURE_CODING_WAITS", Notice,
-        "Once all servers run this version, run `dulse cluster finalize-upgrade`";
     VolumeBehind = "VOLUME_BEHIND", AtRisk,
         "Wait a few seconds. If it persists, read its server's log";
     VolumeUnavailable = "VOLUME_UNAVAILABLE", Unavailable,

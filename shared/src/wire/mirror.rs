@@ -88,31 +88,6 @@ pub struct RowsHeader {
     pub is_large: bool,
 }
 
-/// A mirror's report of an event to the masters: `POST /admin/mirror` on the leader.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct MirrorReport {
-    pub name: String,
-    pub event: MirrorEvent,
-}
-
-impl MirrorReport {
-    const MAX_NAME_BYTES: usize = 200;
-
-    /// Whether a mirror's name may contain `character`. The set is narrow, because names appear
-    /// unescaped in metric labels and in suggested commands.
-    pub fn is_name_character(character: char) -> bool {
-        character.is_ascii_alphanumeric() || "._-:/".contains(character)
-    }
-
-    pub fn parse_name(name: &str) -> Result<String, String> {
-        let max = Self::MAX_NAME_BYTES;
-        if (1..=max).contains(&name.len()) && name.chars().all(Self::is_name_character) {
-            return Ok(name.to_owned());
-        }
-        Err(format!("--name must have 1 to {max} letters, digits or characters of ._-:/"))
-    }
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum MirrorEvent {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::{
     FindingCode, MasterReport,
-    mirror::{MirrorReport, MirrorStatus},
+    mirror::{MirrorEvent, MirrorStatus},
 };
 
 /// How long a master may fail to respond to the leader before it is reported as unreachable. This
@@ -217,8 +217,8 @@ impl DestinationKind {
 /// The report of a mirror or a named backup to the masters: `POST /admin/mirror` on the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DestinationReport {
-    #[serde(flatten)]
-    pub report: MirrorReport,
+    pub name: String,
+    pub event: MirrorEvent,
     /// Whether a mirror or a named backup sends this report.
     #[serde(default)]
     pub kind: DestinationKind,
@@ -232,6 +232,28 @@ pub struct DestinationReport {
     /// complete run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiring: Option<String>,
+}
+
+impl DestinationReport {
+    const MAX_NAME_BYTES: usize = 200;
+
+    pub fn new(name: String, kind: DestinationKind, event: MirrorEvent) -> Self {
+        Self { name, event, kind, file_system: None, is_damaged: false, expiring: None }
+    }
+
+    /// Whether a destination's name may contain `character`. The set is narrow, because names appear
+    /// unescaped in metric labels and in suggested commands.
+    pub fn is_name_character(character: char) -> bool {
+        character.is_ascii_alphanumeric() || "._-:/".contains(character)
+    }
+
+    pub fn parse_name(name: &str) -> Result<String, String> {
+        let max = Self::MAX_NAME_BYTES;
+        if (1..=max).contains(&name.len()) && name.chars().all(Self::is_name_character) {
+            return Ok(name.to_owned());
+        }
+        Err(format!("--name must have 1 to {max} letters, digits or characters of ._-:/"))
+    }
 }
 
 /// The status of a mirror or a named backup: an element of `mirrors` in `/cluster/health`.

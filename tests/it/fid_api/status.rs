@@ -32,5 +32,4 @@ fn the_status_lists_unserved_and_contradicted_volumes() {
     assert!(status["Jobs"].is_array() && status["Foreign"].is_array(), "{status}");
     let overview = page("/ui/status.json");
     assert_eq!(overview["contradictions"][0]["volume"], status["Contradictions"][0]["Id"]);
-    assert_eq!(overview["volumes"][0]["local"], "ready");
 }

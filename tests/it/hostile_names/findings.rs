@@ -83,7 +83,6 @@ const LEFT_TO_THE_TYPE: &[FindingCode] = &[
     VolumeShardsLost,
     ErasureCodingFailed,
     ShardsUnknown,
-    ErasureCodingWaits,
     VolumeBehind,
     VolumeUnavailable,
     VolumeMissing,

@@ -109,9 +109,6 @@ struct VolumeLine {
     /// The bytes of the volume's file that belong to no needle.
     overhead_bytes: u64,
     state: &'static str,
-    /// The volume's state, ignoring masters and other replicas. Deprecated, because `state` says
-    /// more.
-    local: &'static str,
     /// When the volume was last scrubbed completely, in seconds since 1970. 0 if it never was.
     last_scrub_secs: u64,
     /// The number of records that failed verification in the last scrub.
@@ -127,8 +124,7 @@ impl Overview {
             let state = report.condition.word();
             let (last_scrub_secs, scrub_findings) = volume.scrubbed().last();
             let overhead_bytes = report.overhead_bytes();
-            let local = local_state(report.condition);
-            VolumeLine { report, overhead_bytes, state, local, last_scrub_secs, scrub_findings }
+            VolumeLine { report, overhead_bytes, state, last_scrub_secs, scrub_findings }
         });
         Self {
             version: dulse_shared::version::current(),
@@ -149,19 +145,6 @@ impl Overview {
             foreign: settings.store.foreign().all().into_iter().map(ForeignLine::of).collect(),
             contradictions: settings.masters.contradictions(&settings.store),
         }
-    }
-}
-
-/// The name of a volume's condition, ignoring the states that masters and other replicas cause.
-fn local_state(condition: Condition) -> &'static str {
-    match condition {
-        Condition::Writable
-        | Condition::Starting
-        | Condition::Stuck
-        | Condition::Sealed
-        | Condition::Deleted => "ready",
-        Condition::NoRoom => Condition::LowSpace.word(),
-        other => other.word(),
     }
 }
 

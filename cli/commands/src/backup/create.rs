@@ -18,7 +18,7 @@ use dulse_shared::{
     eprintln,
     process::{Exit, failed, restrict_file_permissions},
     terminal::escaped,
-    wire::{mirror::MirrorReport, status::DestinationKind},
+    wire::status::{DestinationKind, DestinationReport},
 };
 
 use super::{destination, reporter::Reporter, run_record::StatusRecord};
@@ -39,7 +39,7 @@ pub struct BackupArgs {
     #[arg(value_name = "DIR")]
     dir: PathBuf,
     /// Show the backup and its failures in the cluster's status under this name.
-    #[arg(long, value_name = "NAME", value_parser = MirrorReport::parse_name)]
+    #[arg(long, value_name = "NAME", value_parser = DestinationReport::parse_name)]
     name: Option<String>,
     /// Age above which the cluster reports the named backup as late.
     #[arg(long, value_name = "TIME", default_value = "8d", value_parser = parse_interval, requires = "name")]

@@ -27,8 +27,8 @@ use dulse_shared::{
     size::ByteSize,
     terminal::escaped,
     wire::{
-        mirror::{MirrorEvent, MirrorReport},
-        status::DestinationKind,
+        mirror::MirrorEvent,
+        status::{DestinationKind, DestinationReport},
     },
 };
 use tokio::time::sleep;
@@ -55,7 +55,7 @@ pub struct MirrorArgs {
     #[arg(value_name = "DIR")]
     dir: PathBuf,
     /// The mirror's name in the cluster's status and metrics [default: HOST:DIR].
-    #[arg(long, value_name = "NAME", value_parser = MirrorReport::parse_name)]
+    #[arg(long, value_name = "NAME", value_parser = DestinationReport::parse_name)]
     name: Option<String>,
     /// Pause between rounds, at least 10s.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_pause)]
@@ -162,8 +162,8 @@ impl MirrorArgs {
         let host = platform::host_name().unwrap_or_default();
         let dir: PathBuf = path::absolute(&self.dir).map_err(failed)?.components().collect();
         let name = format!("{host}:{}", dir.display());
-        let name = name.replace(|character| !MirrorReport::is_name_character(character), "_");
-        MirrorReport::parse_name(&name).map_err(Exit::Usage)
+        let name = name.replace(|character| !DestinationReport::is_name_character(character), "_");
+        DestinationReport::parse_name(&name).map_err(Exit::Usage)
     }
 }
 
@@ -289,7 +289,8 @@ fn print_round(published: &Published, took: Duration) {
 
 impl ForgetMirrorArgs {
     pub async fn run(self) -> Result<Outcome, Exit> {
-        let report = MirrorReport { name: self.name, event: MirrorEvent::Forgotten };
+        let report =
+            DestinationReport::new(self.name, DestinationKind::default(), MirrorEvent::Forgotten);
         report_mirror(&self.admin.connect()?, &report).await.map_err(failed)?;
         println!("{} is no longer listed, unless it runs again", report.name);
         Ok(Outcome::Done)

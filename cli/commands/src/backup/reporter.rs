@@ -13,7 +13,7 @@ use dulse_shared::{
     process::{Exit, failed},
     size::ByteSize,
     wire::{
-        mirror::{MirrorEvent, MirrorReport},
+        mirror::MirrorEvent,
         status::{BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem},
     },
 };
@@ -197,7 +197,8 @@ impl Reporter {
     async fn update_destination(&self, event: MirrorEvent, is_damaged: bool) {
         let Some(name) = self.record.name() else { return };
         let report = DestinationReport {
-            report: MirrorReport { name: name.to_owned(), event },
+            name: name.to_owned(),
+            event,
             kind: self.kind,
             file_system: self.file_system.clone(),
             is_damaged,

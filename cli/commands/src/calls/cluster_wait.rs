@@ -44,7 +44,7 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
     let mut told_at = began;
     loop {
         match tokio::time::timeout_at(until, cluster_health::fetch(client)).await {
-            Ok(Ok(status)) => unmet = Unmet::of(&status.health, status.state(), wanted),
+            Ok(Ok(status)) => unmet = Unmet::of(&status, status.state(), wanted),
             Ok(Err(error)) => unmet = Unmet::silence(error.to_string()),
             // The previous status is more informative than the timeout.
             Err(_) => {}
@@ -142,13 +142,8 @@ mod tests {
         let mut health = ClusterHealth {
             verdict,
             findings: vec![finding],
-            cluster: None,
-            leader: String::new(),
-            is_leader: false,
-            term: 1,
-            masters: Vec::new(),
             servers: vec![server("alive"), server("gone"), server("stopping")],
-            volumes: [].into(),
+            ..ClusterHealth::default()
         };
         let wanted = |healthy, servers| Wanted { healthy, servers, timeout: PAUSE };
         let unmet = |health: &ClusterHealth, wanted| Unmet::of(health, HealthState::AtRisk, wanted);

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_client::admin::cluster_health::{HealthReport, HealthyServer};
+use dulse_client::admin::cluster_health::{ClusterHealth, HealthyServer};
 use dulse_shared::{
     net::public_url::host_of,
     plural::counted,
@@ -28,7 +28,7 @@ struct Disk<'a> {
 }
 
 impl<'a> Disk<'a> {
-    fn of(status: &'a HealthReport, index: usize, server: &'a HealthyServer) -> Self {
+    fn of(status: &'a ClusterHealth, index: usize, server: &'a HealthyServer) -> Self {
         let dirs = status.server_dirs.get(index).map_or(&[][..], Vec::as_slice);
         let [.., mut state, volumes] = shown_server_row(status, server);
         if server.is_alive() && dirs.iter().any(|dir| dir.trouble.is_some()) {
@@ -49,14 +49,14 @@ impl<'a> Disk<'a> {
     }
 }
 
-pub(super) fn add_machines(text: &mut String, status: &HealthReport) {
-    let masters = status.health.masters.iter().map(|master| &master.address);
+pub(super) fn add_machines(text: &mut String, status: &ClusterHealth) {
+    let masters = status.masters.iter().map(|master| &master.address);
     let gateways = status.inventory.gateways.iter().map(|gateway| &gateway.address);
     // The length puts `node9` before `node10`.
     let key = |address| (host_of(address).len(), host_of(address));
     let mut machines: BTreeMap<(usize, &str), Vec<Disk<'_>>> =
         masters.chain(gateways).map(|address| (key(address), Vec::new())).collect();
-    for (index, server) in status.health.servers.iter().enumerate() {
+    for (index, server) in status.servers.iter().enumerate() {
         machines.entry(key(&server.url)).or_default().push(Disk::of(status, index, server));
     }
     let rows: Vec<_> =
@@ -74,10 +74,10 @@ fn are_alike(disks: &[Disk<'_>]) -> bool {
     disks.windows(2).all(|two| two[0].state == two[1].state)
 }
 
-fn machine_row(status: &HealthReport, host: &str, disks: &[Disk<'_>]) -> [String; 9] {
+fn machine_row(status: &ClusterHealth, host: &str, disks: &[Disk<'_>]) -> [String; 9] {
     let inventory = &status.inventory;
     let is_here = |address: &str| host_of(address) == host;
-    let masters = status.health.masters.iter().filter(|master| is_here(&master.address));
+    let masters = status.masters.iter().filter(|master| is_here(&master.address));
     let roles = masters.map(|master| role_words(master, &status.unreachable_masters));
     let gateways = inventory.gateways.iter().filter(|gateway| is_here(&gateway.address));
     let gateways = gateways.map(|gateway| if gateway.is_alive { "alive" } else { "unreachable" });

@@ -1,6 +1,6 @@
 //! A volume server as a row of a table.
 
-use dulse_client::admin::cluster_health::{HealthReport, HealthyServer};
+use dulse_client::admin::cluster_health::{ClusterHealth, HealthyServer};
 use dulse_shared::{plural::counted, wire::server_state::ServerState};
 
 pub(crate) fn server_row(server: &HealthyServer) -> [String; 5] {
@@ -21,7 +21,7 @@ pub(crate) fn server_row(server: &HealthyServer) -> [String; 5] {
 }
 
 /// Like [`server_row`], in the words of the pages, and without a count that was not reported.
-pub(super) fn shown_server_row(status: &HealthReport, server: &HealthyServer) -> [String; 5] {
+pub(super) fn shown_server_row(status: &ClusterHealth, server: &HealthyServer) -> [String; 5] {
     let [url, data_center, rack, state, mut volumes] = server_row(server);
     let gone = ServerState::Gone;
     if server.volumes == 0

@@ -1,7 +1,7 @@
 //! `dulse status`: whether the data is safe, the health findings, and tables of the machines.
 
 use dulse_client::{
-    admin::cluster_health::{self, ClusterHealth, HealthReport, Tolerance},
+    admin::cluster_health::{self, ClusterHealth, Tolerance},
     error::ClientError,
     files::client::Client,
 };
@@ -40,7 +40,7 @@ pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError>
 }
 
 /// The report as JSON, with the findings and notices as the master sent them.
-fn status_json(report: &HealthReport) -> Value {
+fn status_json(report: &ClusterHealth) -> Value {
     let mut output = json!(report);
     for (name, value) in &report.verbatim {
         output[name] = value.clone();
@@ -55,9 +55,8 @@ pub async fn verbose_status(client: &Client) -> Result<Outcome, ClientError> {
     Ok(Outcome::Done)
 }
 
-fn render(status: &HealthReport, add_servers: fn(&mut String, &HealthReport)) -> String {
-    let HealthReport {
-        health,
+fn render(status: &ClusterHealth, add_servers: fn(&mut String, &ClusterHealth)) -> String {
+    let ClusterHealth {
         feature_level,
         notices,
         s3,
@@ -74,13 +73,13 @@ fn render(status: &HealthReport, add_servers: fn(&mut String, &HealthReport)) ->
     } = status;
     let mut text = match safety {
         Some(safety) => safety_lines(status.state(), safety),
-        None => verdict_line(health),
+        None => verdict_line(status),
     };
     for (name, figures) in pending_copies.iter().flat_map(PendingCopies::named) {
         text += &format!("{name:<10}{figures}\n");
     }
     text.extend(space.iter().map(|space| format!("space     {}\n", space.summary)));
-    text += &format!("{}features  level {feature_level}\n", leader_and_volumes(health));
+    text += &format!("{}features  level {feature_level}\n", leader_and_volumes(status));
     text.extend(inventory.disk_usage.as_ref().map(usage_line));
     match tolerance {
         Some(tolerance) => {
@@ -103,9 +102,9 @@ fn render(status: &HealthReport, add_servers: fn(&mut String, &HealthReport)) ->
     text
 }
 
-fn add_processes(text: &mut String, status: &HealthReport) {
-    add_masters(text, &status.health.masters, &status.unreachable_masters);
-    let servers = status.health.servers.iter().map(|server| shown_server_row(status, server));
+fn add_processes(text: &mut String, status: &ClusterHealth) {
+    add_masters(text, &status.masters, &status.unreachable_masters);
+    let servers = status.servers.iter().map(|server| shown_server_row(status, server));
     add_table(text, ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"], servers.collect());
     add_inventory(text, &status.inventory);
 }
@@ -126,7 +125,7 @@ pub(super) fn by_message<'a>(
 }
 
 /// Formats the findings and notices, those that need an operator first, and then those in progress.
-fn finding_lines(status: &HealthReport) -> String {
+fn finding_lines(status: &ClusterHealth) -> String {
     let mut for_operator = String::new();
     let mut in_progress = String::new();
     for (codes, sentence) in by_message(status.all_findings()) {
@@ -254,31 +253,13 @@ mod tests {
                 master("a:9333", MasterRole::Leader, 0),
                 master("b:9333", MasterRole::Follower, 70_861),
             ],
-            servers: Vec::new(),
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
+            verbatim: [("findings".to_owned(), sent)].into_iter().collect(),
+            feature_level: FeatureLevel(2),
+            unreachable_masters: vec!["b:9333".to_owned()],
+            ..ClusterHealth::default()
         };
-        let text = render(
-            &HealthReport {
-                verbatim: [("findings".to_owned(), sent)].into_iter().collect(),
-                event_targets: Vec::new(),
-                health,
-                feature_level: FeatureLevel(2),
-                notices: Vec::new(),
-                s3: None,
-                erasure_coding: None,
-                summary: None,
-                tolerance: None,
-                safety: None,
-                space: None,
-                unreachable_masters: vec!["b:9333".to_owned()],
-                unreported_servers: Vec::new(),
-                inventory: dulse_client::admin::inventory::Inventory::default(),
-                mirrors: Vec::new(),
-                pending_copies: None,
-                server_dirs: Vec::new(),
-            },
-            add_processes,
-        );
+        let text = render(&health, add_processes);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,

@@ -1,7 +1,7 @@
 //! `dulse status --check`: fails only if an operator must act.
 
 use dulse_client::{
-    admin::cluster_health::{HealthReport, STARTING_LIMIT, fetch_once_started},
+    admin::cluster_health::{ClusterHealth, STARTING_LIMIT, fetch_once_started},
     error::ClientError,
     files::client::Client,
 };
@@ -24,7 +24,7 @@ pub async fn status_check(client: &Client) -> Result<Outcome, ClientError> {
 }
 
 /// One line for each reason why the check fails.
-fn problems(status: &HealthReport) -> Vec<String> {
+fn problems(status: &ClusterHealth) -> Vec<String> {
     let is_starting = status.state() == HealthState::Starting;
     let remark = if is_starting {
         format!(", for over {} s", STARTING_LIMIT.as_secs())
@@ -54,7 +54,7 @@ mod tests {
             "is_leader": true, "term": 1, "masters": [], "servers": [], "volumes": {},
         });
         let verbatim = [("findings".to_owned(), findings)].into_iter().collect();
-        problems(&HealthReport { verbatim, ..serde_json::from_value(sent).unwrap() })
+        problems(&ClusterHealth { verbatim, ..serde_json::from_value(sent).unwrap() })
     }
 
     #[test]

@@ -29,7 +29,7 @@ const ACTIVATION_POLL: Duration = Duration::from_millis(50);
 const REPORT_WAIT: Duration = Duration::from_millis(700);
 /// The time after a master's start by which every running S3 gateway has reported to it. A gateway
 /// reports every three seconds while another master is silent.
-const GATEWAY_REPORT_WAIT: Duration = Duration::from_millis(3_500);
+pub(crate) const GATEWAY_REPORT_WAIT: Duration = Duration::from_secs(10);
 /// The pause between attempts at the automatic raise.
 const RAISE_PAUSE: Duration = Duration::from_millis(200);
 /// The timeout of a leader's finalization, which waits for every server to enforce the level.

@@ -11,7 +11,7 @@ use dulse_shared::{
     terminal::prose,
     wire::{
         Code, Commit, FindingCode, Problem, bounded_sentence,
-        mirror::{MirrorEvent, MirrorReport, MirrorStatus},
+        mirror::{MirrorEvent, MirrorStatus},
         status::{DestinationKind, DestinationReport, DestinationStatus},
     },
 };
@@ -91,13 +91,12 @@ pub(super) fn expiry_notices(cluster: &Cluster) -> impl Iterator<Item = Finding>
 
 fn apply(
     destinations: &mut BTreeMap<String, Destination>,
-    DestinationReport { report, kind, is_damaged, expiring, .. }: DestinationReport,
+    DestinationReport { name, event, kind, is_damaged, expiring, .. }: DestinationReport,
     shares_file_system: bool,
     now_ms: u64,
 ) -> Result<(), Problem> {
-    let MirrorReport { name, event } = report;
     let refused = |message: String| Problem::new(Code::BadRequest, message);
-    MirrorReport::parse_name(&name).map_err(refused)?;
+    DestinationReport::parse_name(&name).map_err(refused)?;
     let is_full = destinations.len() >= MAX_DESTINATIONS;
     match (event, destinations.get_mut(&name)) {
         (MirrorEvent::Started { .. }, None) if is_full => {
@@ -192,8 +191,7 @@ mod tests {
     const COMPLETED: MirrorEvent = MirrorEvent::Completed { round_ms: 0 };
 
     fn report(kind: DestinationKind, event: MirrorEvent, is_damaged: bool) -> DestinationReport {
-        let report = MirrorReport { name: "a".to_owned(), event };
-        DestinationReport { report, kind, file_system: None, is_damaged, expiring: None }
+        DestinationReport { is_damaged, ..DestinationReport::new("a".to_owned(), kind, event) }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use dulse_shared::{
     wire::{FindingCode, S3Status, bounded_sentence},
 };
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, upgrade::GATEWAY_REPORT_WAIT};
 
 /// The maximum number of findings that are taken from a gateway's status. A gateway publishes one
 /// for each kind of problem.
@@ -25,8 +25,6 @@ const FAULT_LIFETIME_MS: u64 = 30_000;
 /// The age at which the published S3 status counts as stale. A gateway measures it every 15
 /// seconds, which can take long in a large catalog.
 const STALE_AFTER: Duration = Duration::from_secs(120);
-/// The time after a master's start by which all running gateways have reported to it.
-const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Whether the published S3 status is recent, and from a gateway that is still running. A gateway
 /// that has stopped may have queued more work after its last measurement.
@@ -39,7 +37,7 @@ pub(super) fn is_current(cluster: &Cluster) -> bool {
 /// The notice to show when the published S3 status is out of date.
 pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
     let now = cluster.clock.boot();
-    let uptime = Some(now.since(cluster.started)).filter(|uptime| *uptime >= FIRST_REPORT_WITHIN);
+    let uptime = Some(now.since(cluster.started)).filter(|uptime| *uptime >= GATEWAY_REPORT_WAIT);
     let age = cluster.gateways.status_age(now).or(uptime)?;
     cluster.log.catalog_row(S3Status::KEY).is_some().then(|| {
         let sentence = format!(

@@ -37,17 +37,11 @@ pub(in crate::raft) struct Introduction {
     /// The master's `--peers` list, sorted and including the master itself.
     pub(in crate::raft) peers: Vec<Peer>,
     pub(in crate::raft) state: MasterState,
-    /// The highest feature level that the master's build supports. Builds below level 3 omit this
-    /// field.
-    #[serde(default)]
+    /// The highest feature level that the master's build supports.
     pub(in crate::raft) supported: FeatureLevel,
-    /// The log index of the last membership that the master applied. Builds below level 3 omit this
-    /// field.
-    #[serde(default)]
+    /// The log index of the last membership that the master applied.
     pub(in crate::raft) membership_index: Option<u64>,
-    /// Whether the master is a learner according to its own log. Builds below level 3 omit this
-    /// field.
-    #[serde(default)]
+    /// Whether the master is a learner according to its own log.
     pub(in crate::raft) is_learner: bool,
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub(in crate::raft) timeline: Timeline,
