@@ -35,7 +35,7 @@ from cluster import Cluster
 from dulse_process import Dulse
 from entry import run_check
 from isolation import isolate
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 from servers import get_json, request, say
 
 TOKEN = "the-admin-token-of-this-check"

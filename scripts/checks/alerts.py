@@ -23,14 +23,16 @@ import threading
 import time
 from contextlib import contextmanager
 from http.client import HTTPException
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from cluster import Cluster  # noqa: E402
-from process import ScriptError, ServerProcess  # noqa: E402
-from s3_client import S3  # noqa: E402
-from servers import free_port, get_json, request  # noqa: E402
+from dulse_process import Dulse  # noqa: E402
+from launcher import Process, reserve_port  # noqa: E402
+from process import ScriptError  # noqa: E402
+from servers import get_json, request  # noqa: E402
 
 RULES = os.path.join(HERE, "..", "deploy", "alerts.yml")
 # Instead of the minutes for which something has to last, and over which requests are counted.
@@ -44,19 +46,17 @@ scrape_configs:
 """
 LIMIT_S = 60
 # Of a gateway that runs only for the alerts about events.
-GATEWAY_PORT = free_port()
+GATEWAY_PORT = reserve_port()
 HEADERS = {"Content-Type": "application/octet-stream"}
 
 
-class Prometheus(ServerProcess):
+class Prometheus(Process):
     """Prometheus on a port and in a directory of its own."""
-
-    name = "prometheus"
 
     def __init__(self, directory, targets):
         os.makedirs(directory)
-        self.address, self.process = f"127.0.0.1:{free_port()}", None
-        self.log_path = os.path.join(directory, "log")
+        super().__init__(Path(f"{directory}.log"))
+        self.address = f"127.0.0.1:{reserve_port()}"
         config, rules = os.path.join(directory, "prometheus.yml"), os.path.join(directory, "alerts.yml")
         with open(RULES, encoding="utf-8") as file:
             text = file.read()
@@ -70,14 +70,9 @@ class Prometheus(ServerProcess):
         self.command = ["prometheus", f"--config.file={config}", f"--web.listen-address={self.address}",
                         f"--storage.tsdb.path={os.path.join(directory, 'data')}", "--log.level=warn"]
 
-    def start(self):
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log)
-
     def alerts(self, *states):
         """The alerts that are in one of these states: `pending`, `firing`."""
-        if self.process.poll() is not None:
-            raise ScriptError(f"prometheus ended with {self.process.returncode}:\n{self.log_tail()}")
+        self.require_running()
         alerts = get_json(self.address, "/api/v1/alerts", timeout=5)["data"]["alerts"]
         return {alert["labels"]["alertname"] for alert in alerts if alert["state"] in states}
 
@@ -185,7 +180,7 @@ def killed(nodes):
         node.kill9()
     yield
     for node in nodes:
-        node.start()
+        node.launch()
 
 
 def a_master_killed(cluster):
@@ -247,12 +242,10 @@ def queue_full(cluster):
     def administer(*words, text=None):
         return subprocess.run([*command, *words, master], input=text, check=True, capture_output=True).stdout
 
-    flags = ["--ip=127.0.0.1", f"--s3-port={GATEWAY_PORT}", "--s3-gc-grace=2s"]
-    gateway = subprocess.Popen([*command, master, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        key = json.loads(administer("key", "add", "--bucket=*", "--right=all", "--json"))
-        s3 = S3(f"127.0.0.1:{GATEWAY_PORT}", key["access_key"], key["secret_key"])
-        cluster.wait_until("the gateway creates a bucket", lambda: creates_bucket(s3))
+    directory = cluster.masters[0].directory.with_name("gateway")
+    with Dulse(directory, master, "--s3-gc-grace=2s", role="s3", ports=[GATEWAY_PORT] * 3) as gateway:
+        s3 = gateway.s3
+        gateway.wait_until("it creates a bucket", lambda: s3.call("PUT", "events")[0] == 200)
         administer("target", "add", "full", "--webhook=http://hook.invalid/", "--max-backlog=1")
         administer("target", "pause", "full")
         rule = "<Queue>arn:aws:sqs:::full</Queue><Event>s3:ObjectCreated:*</Event>"
@@ -267,22 +260,12 @@ def queue_full(cluster):
         administer("target", "remove", "offsite")
         administer("target", "remove", "full", "--force")
         cluster.wait_until("the gauges are gone", lambda: b"_backlog{" not in request(s3.address, "GET", "/metrics")[2])
-    finally:
-        gateway.kill()
-        gateway.wait()
-
-
-def creates_bucket(s3):
-    try:
-        return s3.call("PUT", "events")[0] == 200
-    except (OSError, HTTPException):
-        return False
 
 
 def restart(server, command):
     server.stop()
     server.command = command
-    server.start()
+    server.launch()
 
 
 @contextmanager

@@ -22,14 +22,15 @@ import sys
 import time
 import zlib
 from email.utils import parsedate_to_datetime
+from pathlib import Path
 from typing import NamedTuple
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from compare_with_weed_cases import STORED, TOPICS  # noqa: E402
-from programs import find_program  # noqa: E402
-from servers import ScriptError, Server, get_json, say  # noqa: E402
+from servers import ScriptError, get_json, say  # noqa: E402
+from weed_process import fid_server  # noqa: E402
 
 EXPLANATIONS = os.path.join(HERE, "compare_with_weed.json")
 DOCUMENT = os.path.join(HERE, "..", "..", "docs", "reference", "compatibility.md")
@@ -44,7 +45,6 @@ SHOWN = 60
 
 def main():
     options = parse()
-    os.environ["WEED"] = find_program("seaweedfs")
     theirs, ours = (answers_of(kind, options.dir) for kind in ("weed", "dulse"))
     if options.show:
         show(options.show, theirs, ours)
@@ -68,9 +68,7 @@ def answers_of(kind, directory):
     """Everything that one server answers: case -> list of answers."""
     # SeaweedFS lets every client delete a collection.
     flags = ["--trusted-clients=127.0.0.1"] if kind == "dulse" else []
-    server = Server(kind, os.environ[kind.upper()], os.path.join(directory, kind), flags)
-    try:
-        server.start()
+    with fid_server(kind, Path(directory, kind), *flags) as server:
         started = time.monotonic()
         sender = Sender(server)
         answers = {f"stored: {name}": [sender.store(name, request)] for name, request in STORED.items()}
@@ -78,8 +76,6 @@ def answers_of(kind, directory):
             answers |= {f"{topic}: {name}": sender.send_case(case, port) for name, case in cases.items()}
         say(f"{kind}: {sum(map(len, answers.values()))} requests in {time.monotonic() - started:.1f} s")
         return answers
-    finally:
-        server.stop()
 
 
 class Fid(str):

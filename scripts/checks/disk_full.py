@@ -51,7 +51,7 @@ class Run:
         self.vacuum()
         self.hold("after the deletes", needles)
         self.server.kill9()
-        self.server.start(wait=False)
+        self.server.launch()
         self.server.wait_until("it is ready", lambda: request(self.server.volume, "GET", "/readyz")[0] == 200)
         self.hold("after a restart", needles)
         self.trial.stop_and_check(self.server)

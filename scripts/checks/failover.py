@@ -165,7 +165,7 @@ class ProcessFaults(Run):
             moment = time.monotonic()
             leader.kill9()
             times.append(1000 * (self.assigned_after(moment).got - moment))
-            leader.start()
+            leader.launch()
         self.judge("kill -9 of the leader", times)
 
     def slow_kills(self, count):
@@ -177,7 +177,7 @@ class ProcessFaults(Run):
                 moment = time.monotonic()
                 leader.kill9()
                 times.append(1000 * (self.assigned_after(moment).got - moment))
-            leader.start()
+            leader.launch()
         self.judge(f"kill -9 of the leader, with syncs of {SLOW_SYNC_MS} ms", times)
 
     def spread_clients(self):
@@ -227,7 +227,7 @@ class ProcessFaults(Run):
             moment = time.monotonic()
             if master.stop() != 0:
                 self.find(f"{master.address} did not stop in an orderly way")
-            master.start()
+            master.launch()
             self.cluster.wait_until_whole()
             gaps.append((moment, time.monotonic()))
         self.judge_gaps("restart of a master, every second time the leader", gaps)
@@ -274,7 +274,7 @@ class NamespacedCluster(Cluster):
         peers = ",".join(hosts[name] for name in MASTERS)
 
         def node(name, role, port, flags):
-            flags = [f"--ip={hosts[name]}", f"--cluster-secret-file={secret}", *flags]
+            flags = [f"--cluster-secret-file={secret}", *flags]
             place, prefix = os.path.join(directory, name), network.command(name)
             return Node(role, program, place, port, flags, host=hosts[name], prefix=prefix)
 

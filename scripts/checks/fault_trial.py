@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Protocol
 
 from cut_disk import IMAGE_BYTES, CutDisk
+from dulse_process import FidServer
 from known_needles import Tally
 from launcher import attempt
 from process import ScriptError
-from servers import Server
 
 CLIENT_LIMIT_S = 60
 
@@ -48,13 +48,10 @@ class Trial(ExitStack):
         disk.attach()
         return disk
 
-    def server(self, parent: str | Path, flags: Sequence[str]) -> Server:
-        """It is not started yet."""
-        return self.adopt(Server("dulse", os.environ["DULSE"], os.path.join(parent, "data"), flags))
-
-    def adopt(self, server: Server) -> Server:
-        """Its log stays off the disk that fails."""
-        server.log_path = str(self.log_path)
+    def server(self, parent: str | Path, flags: Sequence[str]) -> FidServer:
+        """It is not started yet. Its log stays off the disk that fails."""
+        server = FidServer(Path(parent, "data"), *flags)
+        server.log_path = self.log_path
         self.callback(server.kill9)
         return server
 
@@ -71,7 +68,7 @@ class Trial(ExitStack):
                 self.tally.find(f"a client has not ended within {limit_s} s")
                 return
 
-    def stop_and_check(self, server: Server) -> None:
+    def stop_and_check(self, server: FidServer) -> None:
         """The server must stop cleanly, and `dulse check` must find nothing in its files."""
         if server.stop() != 0:
             self.tally.find("the server did not stop cleanly")

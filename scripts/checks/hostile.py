@@ -18,12 +18,14 @@ import statistics
 import sys
 import threading
 import time
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from costs import record_cost  # noqa: E402
-from servers import ScriptError, Server, assign, request, say  # noqa: E402
+from dulse_process import FidServer  # noqa: E402
+from servers import ScriptError, assign, request, say  # noqa: E402
 from wrk_load import Load, fresh_fids, write_body  # noqa: E402
 
 SLICE_S = 4
@@ -38,7 +40,7 @@ def main():
     options = parse()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     directory = os.path.join(options.dir, "hostile")
-    server = Server("dulse", os.environ["DULSE"], os.path.join(directory, "data"))
+    server = FidServer(Path(directory, "data"))
     body = os.path.join(directory, "body")
     crowds = []
     try:

@@ -23,8 +23,8 @@ from dulse_process import Dulse
 from entry import run_check
 from launcher import attempt
 from process import ScriptError
-from programs import find_program
-from servers import Server, VolumeServer, get_json, request, say
+from servers import get_json, request, say
+from weed_process import Weed
 
 COLLECTION = "pics"
 SHARDS = 14
@@ -80,20 +80,19 @@ def expect(condition: bool, message: str) -> None:
 
 
 class Seaweed:
-    def __init__(self, program: str) -> None:
-        self.program = program
-        self.first = Server("weed", program, str(SCRATCH / "weed"))
-        self.others = [VolumeServer(self.first, number) for number in range(2, SERVERS + 1)]
-        self.addresses: list[str] = [self.first.volume, *(other.address for other in self.others)]
-        self.dirs = [Path(self.first.directory), *(Path(other.directory) for other in self.others)]
+    def __init__(self) -> None:
+        self.first = Weed(SCRATCH / "weed")
+        others = [Weed(SCRATCH / f"weed-{number}", master=self.first.master) for number in range(2, SERVERS + 1)]
+        self.servers, self.program = [self.first, *others], self.first.binary
+        self.addresses = [server.volume for server in self.servers]
+        self.dirs = [server.directory for server in self.servers]
 
     @contextmanager
     def running(self) -> Iterator[None]:
         with ExitStack() as stack:
-            stack.callback(self.first.stop)
-            self.first.start(wait=False)
-            for other in self.others:
-                stack.callback(other.start().stop)
+            for server in self.servers:
+                stack.callback(server.stop)
+                server.launch()
             self.first.wait_until("all servers have joined", self.is_complete)
             yield
 
@@ -197,7 +196,7 @@ def main() -> None:
     parser.add_argument("--files", type=int, default=1500)
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    rng, weed = random.Random(options.seed), Seaweed(find_program("seaweedfs"))
+    rng, weed = random.Random(options.seed), Seaweed()
     say(subprocess.check_output([weed.program, "version"], text=True, stderr=subprocess.DEVNULL).splitlines()[0])
     files, dirs = create_volume(weed, options.files, rng), weed.dirs
     expect("dulse import-ec" in dulse("check", dirs[0]).stderr, "dulse check does not name the import")

@@ -12,12 +12,14 @@ import shutil
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from costs import record_cost  # noqa: E402
-from servers import ScriptError, Server, request  # noqa: E402
+from dulse_process import FidServer  # noqa: E402
+from servers import ScriptError, request  # noqa: E402
 
 CLIENTS = 8
 HEADERS = {"Content-Type": "application/octet-stream"}
@@ -30,7 +32,7 @@ def main():
     options = parser.parse_args()
     scratch = os.path.join(options.dir, f"many-collections-{os.getpid()}")
     os.makedirs(scratch)
-    server = Server("dulse", os.environ["DULSE"], os.path.join(scratch, "data"))
+    server = FidServer(Path(scratch, "data"))
     try:
         server.start()
         empty = server.resident_bytes()
@@ -43,7 +45,9 @@ def main():
         memory = server.resident_bytes()
         print(f"memory: {memory >> 20} MiB, {empty >> 20} MiB before")
         server.kill9()
-        took = server.start()
+        began = time.monotonic()
+        server.start()
+        took = time.monotonic() - began
         print(f"after kill -9 it assigns again within {took:.2f} s")
         record_cost("memory, MiB", memory >> 20)
         record_cost("restart, s", took, noise=0.1)

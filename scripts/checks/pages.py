@@ -24,15 +24,14 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 from browser import Browser  # noqa: E402
 from cluster import Cluster, Node  # noqa: E402
 from costs import record_cost  # noqa: E402
+from dulse_process import Dulse, FidServer  # noqa: E402
 from isolation import isolate  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
-from s3_client import S3  # noqa: E402
-from servers import ScriptError, Server, free_port, get_json, request, say  # noqa: E402
+from servers import ScriptError, free_port, get_json, request, say  # noqa: E402
 
 DULSE = os.environ["DULSE"]
 VERDICT = "return document.querySelector('#health .answer').textContent.toLowerCase()"
 FITS = "return document.documentElement.scrollWidth <= innerWidth"
-ROOT_KEY = ("operator", "the-secret-key-of-this-check")
 
 
 class Pages:
@@ -90,15 +89,12 @@ def a_night(pages):
         server.command.append("--repair-rate=8MB")
         # So few that the load fills them within an hour, which one minute of growth shows.
         server.command[server.command.index("--max-volumes=100")] = "--max-volumes=20"
-    port = free_port()
-    gateway = Node("s3", DULSE, "data/gateway", port, [])
-    gateway.command = [DULSE, "s3", f"--s3-port={port}", f"--master={cluster.peers}"]
-    gateway.env |= {"DULSE_S3_ACCESS_KEY": ROOT_KEY[0], "DULSE_S3_SECRET_KEY": ROOT_KEY[1]}
+    gateway = Dulse(Path("data/gateway"), f"--master={cluster.peers}", role="s3")
     is_over = threading.Event()
     try:
         cluster.start()
         gateway.start()
-        s3 = S3(gateway.address, *ROOT_KEY)
+        s3 = gateway.s3
         wait_for(lambda: s3.call("PUT", "photos")[0] == 200)
         master = cluster.masters[0].address
         clients = [threading.Thread(target=use, args=(master, is_over), daemon=True) for _ in range(3)]
@@ -190,7 +186,7 @@ def tables(pages, master):
 def files(pages, directory):
     """A bucket is made, a file is stored, read, and deleted; another one without a key."""
     browser = pages.browser
-    server = Server("dulse", DULSE, os.path.join(directory, "one"))
+    server = FidServer(Path(directory, "one"))
     try:
         server.start()
         file = os.path.join(directory, "a picture ü.png")
@@ -260,7 +256,7 @@ def many_volumes(pages, directory):
     """5,000 volumes on 100 servers."""
     browser = pages.browser
     port = free_port()
-    master = Node("master", DULSE, os.path.join(directory, "many"), port, [f"--port={port}"])
+    master = Node("master", DULSE, os.path.join(directory, "many"), port, [])
     many = ManyServers(100, 50)
     try:
         master.start()

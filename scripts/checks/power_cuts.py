@@ -109,7 +109,9 @@ class Run:
         self.look_at_log(tally)
         self.disk.restore()
         self.copy_files()
-        ready_s = self.server.start()
+        began = time.monotonic()
+        self.server.start()
+        ready_s = time.monotonic() - began
         needles = [needle for client in clients for needle in client.needles]
         tally.count("under way", sum(bool(needle.unknown) for needle in needles))
         volumes = self.look_at_volumes(needles, tally)

@@ -25,8 +25,8 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from costs import record_cost  # noqa: E402
 from repair_rate_estimates import Estimates  # noqa: E402
-from repair_rate_moves import measure_moves  # noqa: E402
-from servers import ScriptError, Server, VolumeServer, get_json, request  # noqa: E402
+from repair_rate_moves import measure_moves, three_servers  # noqa: E402
+from servers import ScriptError, get_json, request  # noqa: E402
 
 LIMIT_MB = 200
 BODY = random.Random(1).randbytes(8 << 20)
@@ -55,28 +55,17 @@ def main():
             shutil.rmtree(scratch, ignore_errors=True)
     store = ["--max-volumes=200", f"--repair-rate={options.rate}MB"]
     masters = ["--default-replication=001", "--repair-delay=2s", f"--volume-size-limit={LIMIT_MB}MB"]
-    first = Server("dulse", os.environ["DULSE"], os.path.join(scratch, "data"), [*store, *masters])
-    others = [VolumeServer(first, number) for number in (2, 3)]
-    try:
-        first.start(wait=False)
-        for other in others:
-            other.command.extend(store)
-            other.start()
-        first.wait_until("it assigns a fid", first.can_assign)
-        play(first, others[0], options)
-    finally:
-        for server in (first, *others):
-            server.kill9()
-        shutil.rmtree(scratch, ignore_errors=True)
+    with three_servers(scratch, store, masters) as (first, lost, _):
+        play(first, lost, options)
 
 
 def play(first, lost, options):
     small = [upload(first, "", SMALL) for _ in range(SMALL_FILES)]
     fill(first, lost, options.volumes * LIMIT_MB << 20)
-    held = {v["id"]: v for v in volumes(first) if lost.address in v["servers"]}
+    held = {v["id"]: v for v in volumes(first) if lost.volume in v["servers"]}
     senders = {}
     for volume in held.values():
-        sender = next(url for url in volume["servers"] if url != lost.address)
+        sender = next(url for url in volume["servers"] if url != lost.volume)
         senders[sender] = senders.get(sender, 0) + volume["size_bytes"]
     total, most = sum(senders.values()), max(senders.values())
     tell(f"{len(held)} volumes on the server that will be lost, {total >> 20} MB")
@@ -111,7 +100,7 @@ def play(first, lost, options):
 
 def measure_drain(first, drained):
     estimates = Estimates("moves")
-    command = [os.environ["DULSE"], "cluster", "drain", drained.address, "--master", first.master]
+    command = [os.environ["DULSE"], "cluster", "drain", drained.volume, "--master", first.master]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as drain:
         begin = time.monotonic()
         while drain.poll() is None:
@@ -129,12 +118,12 @@ def fill(first, lost, wanted):
 
     def write():
         while not is_full.is_set():
-            upload(first, f"?dataNode={lost.address}", BODY)
+            upload(first, f"?dataNode={lost.volume}", BODY)
 
     writers = [threading.Thread(target=write) for _ in range(WRITERS)]
     for writer in writers:
         writer.start()
-    while sum(v["size_bytes"] for v in volumes(first) if lost.address in v["servers"]) < wanted:
+    while sum(v["size_bytes"] for v in volumes(first) if lost.volume in v["servers"]) < wanted:
         time.sleep(0.5)
     is_full.set()
     for writer in writers:

@@ -8,11 +8,14 @@ import shutil
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
+from dulse_process import Dulse, FidServer
 from process import ScriptError
-from servers import Server, VolumeServer, get_json, request
+from servers import get_json, request
 
 SIZES_MB = (200, 2000)
 FILE = random.Random(1).randbytes(250_000)
@@ -57,6 +60,19 @@ class Client:
         return bytes(response)
 
 
+@contextmanager
+def three_servers(scratch: str, volume_flags: list[str], master_flags: list[str]) -> Iterator[list[Dulse]]:
+    """One `dulse server` and two volume servers. Afterwards, `scratch` is removed."""
+    first = FidServer(Path(scratch, "1"), *volume_flags, *master_flags)
+    others = [Dulse(Path(scratch, name), f"--master={first.master}", *volume_flags, role="volume") for name in "23"]
+    with ExitStack() as stack:
+        stack.callback(shutil.rmtree, scratch, ignore_errors=True)
+        for server in (first, *others):
+            stack.push(server).launch()
+        first.start()
+        yield [first, *others]
+
+
 def measure_moves(scratch: str, rate_mb: int) -> None:
     """Prints the longest waits during the moves of a small and a large volume. A failed request is an error."""
     longest = [measure_size(os.path.join(scratch, str(size_mb)), size_mb, rate_mb) for size_mb in SIZES_MB]
@@ -65,18 +81,10 @@ def measure_moves(scratch: str, rate_mb: int) -> None:
 
 def measure_size(scratch: str, size_mb: int, rate_mb: int) -> float:
     """The median, over several moves of one volume, of each move's longest wait in seconds."""
-    os.makedirs(scratch)
     store = ["--max-volumes=1", f"--repair-rate={rate_mb}MB"]
-    flags = [*store, "--default-replication=001", f"--volume-size-limit={2 * SIZES_MB[-1]}MB"]
-    first = Server("dulse", os.environ["DULSE"], os.path.join(scratch, "data"), flags)
-    others = [VolumeServer(first, number) for number in (2, 3)]
-    addresses = [first.volume, *(other.address for other in others)]
-    try:
-        first.start(wait=False)
-        for other in others:
-            other.command.extend(store)
-            other.start()
-        first.wait_until("it assigns a fid", first.can_assign)
+    masters = ["--default-replication=001", f"--volume-size-limit={2 * SIZES_MB[-1]}MB"]
+    with three_servers(scratch, store, masters) as servers:
+        first, addresses = servers[0], [server.volume for server in servers]
         with ThreadPoolExecutor(WRITERS) as writers:
             list(writers.map(lambda _: upload(first.master), range(size_mb * 1_000_000 // len(FILE))))
         fids = [upload(first.master) for _ in addresses]
@@ -87,10 +95,6 @@ def measure_size(scratch: str, size_mb: int, rate_mb: int) -> float:
         under_load("no move", lambda: time.sleep(5))
         waits = [under_load("move", lambda: move_primary(first.master, addresses, fids[0])) for _ in range(MOVES)]
         return sorted(waits)[MOVES // 2]
-    finally:
-        for server in (first, *others):
-            server.kill9()
-        shutil.rmtree(scratch, ignore_errors=True)
 
 
 def upload(master: str) -> str:

@@ -8,7 +8,6 @@ import time
 from ledger import Violation
 from object_ledger import ObjectLedger
 from s3_sample import Refused
-from s3_server import s3_server, start
 from servers import ScriptError, say
 
 KEYS = 12
@@ -25,7 +24,7 @@ def play_kills(trial):
 
 def play_cuts(trial):
     disk = trial.disk(IMAGE_BYTES)
-    deaths(trial, os.path.join(disk.mount_point, "data"), lambda server: cut(disk, server))
+    deaths(trial, disk.mount_point, lambda server: cut(disk, server))
 
 
 def cut(disk, server):
@@ -36,12 +35,11 @@ def cut(disk, server):
 
 def deaths(trial, directory, end):
     """Has a server die again and again."""
-    server, caller = s3_server("dulse", directory, FLAGS)
-    trial.adopt(server)
-    # The keys are no part of what is tested.
-    os.sync()
+    server = trial.server(directory, FLAGS)
+    caller = server.s3
     seed, findings = trial.seed, trial.tally.findings
-    start(server)
+    server.start()
+    server.wait_for_s3()
     if caller.call("PUT", "deaths")[0] != 200:
         raise ScriptError("no bucket was made")
     writers = [Writer(caller, f"deaths/{n}", random.Random(f"{seed}{n}"), findings) for n in range(trial.clients)]
@@ -53,7 +51,8 @@ def deaths(trial, directory, end):
             for writer in writers:
                 writer.is_over = True
             end(server)
-        start(server)
+        server.start()
+        server.wait_for_s3()
         for writer in writers:
             writer.verify()
     trial.tally.count("changes acknowledged", sum(writer.written for writer in writers))

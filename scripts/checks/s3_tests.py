@@ -12,11 +12,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from postgres import Postgres  # noqa: E402
-from programs import find_program  # noqa: E402
-from s3_server import s3_server, start  # noqa: E402
 from s3_tests_reasons import check_reasons  # noqa: E402
 from s3_tests_website import DOMAIN, PORT_VARIABLE  # noqa: E402
 from servers import ScriptError, free_port, say  # noqa: E402
+from weed_process import fid_server  # noqa: E402
 
 FILES = ["s3tests/functional/test_s3.py", "s3tests/functional/test_headers.py"]
 WEBSITE_FILE = "s3tests/functional/test_s3_website.py"
@@ -45,8 +44,6 @@ def main():
             parser.error("SeaweedFS has no website port")
         os.environ[PORT_VARIABLE] = str(free_port())
         os.environ["PYTHONPATH"] += os.pathsep + HERE
-    if options.weed:
-        os.environ["WEED"] = find_program("seaweedfs")
     if options.postgres:
         with Postgres(Path(os.environ["SCRATCH"], "postgres")) as postgres:
             passed, failed = run("dulse", options, [f"--catalog-url={postgres.create_database('dulse')}"])
@@ -67,10 +64,12 @@ def run(kind, options, catalog_flags=()):
     users = {user: (f"{user.replace(' ', '-')}-key", f"{user.replace(' ', '-')}-secret") for user in USERS}
     flags = [f"--s3-key-file={create_key_file()}", *catalog_flags] if kind == "dulse" else []
     ports = [f"--s3-website={os.environ[PORT_VARIABLE]}", f"--s3-website-domain={DOMAIN}"] if options.website else []
-    server, first = s3_server(kind, os.path.join(os.environ["SCRATCH"], kind), flags + ports, others=users.values())
-    users["s3 main"] = first.access_key, first.secret_key
-    start(server)
-    try:
+    server = fid_server(kind, Path(os.environ["SCRATCH"], kind), *flags, *ports)
+    if kind == "weed":
+        server.serve_s3(users.values())
+    users["s3 main"] = server.key
+    with server:
+        server.wait_for_s3()
         if kind == "dulse":
             for user in USERS[1:]:
                 key = json.loads(subprocess.run(
@@ -79,8 +78,6 @@ def run(kind, options, catalog_flags=()):
                 ).stdout)
                 users[user] = key["access_key"], key["secret_key"]
         return run_tests(server, users, options)
-    finally:
-        server.stop()
 
 
 def create_key_file():
@@ -92,7 +89,7 @@ def create_key_file():
 
 
 def run_tests(server, users, options):
-    config = os.path.join(os.environ["SCRATCH"], f"{server.kind}.conf")
+    config = os.path.join(os.environ["SCRATCH"], f"{server.name}.conf")
     with open(config, "w", encoding="ascii") as file:
         file.write(f"[DEFAULT]\nhost = 127.0.0.1\nport = {server.s3_port}\nis_secure = False\nssl_verify = False\n")
         file.write(f"s3website_domain = {DOMAIN}\n[fixtures]\nbucket prefix = test-{{random}}-\n")
@@ -106,7 +103,7 @@ def run_tests(server, users, options):
     if options.only:
         command += ["-k", options.only]
     log = os.path.join(os.getenv("KEEP") or os.getenv("CHECK_CACHE") or os.environ["SCRATCH"],
-                       f"s3-tests-{server.kind}.log")
+                       f"s3-tests-{server.name}.log")
     with open(log, "w", encoding="utf-8") as output:
         subprocess.run(command, cwd=options.tests, env={**os.environ, "S3TEST_CONF": config},
                        stdout=output, stderr=output, check=False)

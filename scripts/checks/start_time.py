@@ -12,13 +12,14 @@ import os
 import statistics
 import sys
 import time
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from costs import record_cost  # noqa: E402
-from programs import find_program  # noqa: E402
-from servers import ScriptError, Server, request  # noqa: E402
+from servers import ScriptError, request  # noqa: E402
+from weed_process import fid_server  # noqa: E402
 
 IDLE_S = 3
 SETTLE_S = 15
@@ -27,11 +28,9 @@ CPU_S = 60
 
 def main():
     options = parse()
-    if options.weed:
-        os.environ["WEED"] = find_program("seaweedfs")
     times, memory = [], []
     for number in range(options.runs):
-        server = Server("dulse", os.environ["DULSE"], os.path.join(options.dir, f"start-{number}", "data"))
+        server = fid_server("dulse", Path(options.dir, f"start-{number}", "data"))
         try:
             times.append(first_write(server))
             time.sleep(IDLE_S)
@@ -41,10 +40,10 @@ def main():
     shown = ", ".join(f"{seconds * 1000:.0f}" for seconds in times)
     print(f"first write after start: {shown} ms, median {statistics.median(times) * 1000:.0f} ms")
     print(f"resident when idle: at most {max(memory) / 2**20:.1f} MiB")
-    cpu = idle_cpu("dulse", os.environ["DULSE"], options.dir)
+    cpu = idle_cpu("dulse", options.dir)
     print(f"processor time when idle: {cpu:.2%} of one processor")
     if options.weed:
-        print(f"the same of weed: {idle_cpu('weed', os.environ['WEED'], options.dir):.2%}")
+        print(f"the same of weed: {idle_cpu('weed', options.dir):.2%}")
     record_cost("first write, ms", statistics.median(times) * 1000)
     record_cost("idle memory, MiB", max(memory) / 2**20)
     record_cost("idle CPU, %", cpu * 100, noise=0.1)
@@ -58,9 +57,9 @@ def parse():
     return parser.parse_args()
 
 
-def idle_cpu(kind, program, directory):
+def idle_cpu(kind, directory):
     """The part of a processor that a server takes which has one needle and nothing to do."""
-    server = Server(kind, program, os.path.join(directory, f"idle-{kind}", "data"))
+    server = fid_server(kind, Path(directory, f"idle-{kind}", "data"))
     try:
         first_write(server)
         time.sleep(SETTLE_S)
@@ -73,7 +72,9 @@ def idle_cpu(kind, program, directory):
 
 def first_write(server):
     """Seconds from the start of the process until a PUT is answered 201."""
-    server.start(wait=False)
+    server.has_root_key = False
+    began = time.monotonic()
+    server.launch()
     deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         try:
@@ -82,7 +83,7 @@ def first_write(server):
                 assigned = json.loads(body)
                 status, _, _ = request(assigned["url"], "PUT", f"/{assigned['fid']}", b"first")
                 if status == 201:
-                    return time.monotonic() - server.started_at
+                    return time.monotonic() - began
         except (OSError, http.client.HTTPException):
             pass
         time.sleep(0.001)

@@ -23,12 +23,15 @@ import shutil
 import subprocess
 import sys
 import urllib.parse
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from dulse_process import FidServer  # noqa: E402
 from programs import find_program  # noqa: E402
-from servers import ScriptError, Server, get_json, request, say  # noqa: E402
+from servers import ScriptError, get_json, request, say  # noqa: E402
+from weed_process import Weed  # noqa: E402
 
 # What a reader sees of a needle beside its body.
 COMPARED = ("Content-Type", "Content-Disposition", "ETag", "Last-Modified", "Content-Encoding", "X-Color", "X-Shape", "X-Note")
@@ -165,9 +168,7 @@ def write_needles(writer):
 def write_with_dulse(directory, width):
     """What dulse answers for each fid, once it has stopped cleanly."""
     extra = ["--max-volumes=100"] + (["--large-volumes"] if width == 5 else [])
-    server = Server("dulse", os.environ["DULSE"], os.path.join(directory, "data"), extra)
-    try:
-        server.start()
+    with FidServer(Path(directory, "data"), *extra) as server:
         writer = Writer(server)
         write_needles(writer)
         expected = {(fid, accept): answer(server, fid, accept) for fid in writer.fids for accept in ("identity", "gzip")}
@@ -175,8 +176,6 @@ def write_with_dulse(directory, width):
         if code != 0:
             raise ScriptError(f"dulse ended with {code} when asked to stop\n{server.log_tail()}")
         return expected, writer.counts
-    finally:
-        server.kill9()
 
 
 def answer(server, fid, accept):
@@ -227,10 +226,9 @@ def serve_with_weed(copy, expected, volumes):
     """Every difference between what dulse answered and what SeaweedFS answers from the copy."""
     master = os.path.join(copy, "master")
     os.makedirs(master)
-    data = os.path.join(copy, "data")
-    server = Server("weed", os.environ["WEED"], data, [f"-master.dir={master}"])
+    server = Weed(Path(copy, "data"), f"-master.dir={master}")
     try:
-        server.start(wait=False)
+        server.launch()
         listed = lambda: get_json(server.volume, "/status").get("Volumes") or []  # noqa: E731
         server.wait_until("it lists the copied volumes", lambda: len(listed()) >= volumes)
         read_only = [volume["Id"] for volume in listed() if volume["ReadOnly"]]

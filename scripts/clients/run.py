@@ -20,12 +20,13 @@ import random
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
-from programs import find_program  # noqa: E402
-from servers import ScriptError, Server, say  # noqa: E402
+from servers import ScriptError, say  # noqa: E402
+from weed_process import fid_server  # noqa: E402
 
 STEPS = ("upload", "read", "lookup", "delete")
 UNKNOWN = ["?"] * len(STEPS)
@@ -65,8 +66,6 @@ CLIENTS = (
 
 def main():
     options = parse()
-    if options.weed:
-        os.environ["WEED"] = find_program("seaweedfs")
     clients = [client for client in CLIENTS if options.only in (None, client.name)]
     if not clients:
         raise ScriptError(f"no client is called {options.only}; there are {', '.join(c.name for c in CLIENTS)}")
@@ -75,12 +74,8 @@ def main():
     os.makedirs(directory)
     files = write_files(directory)
     flags = ["--trusted-clients=127.0.0.1"] if options.listed else []
-    server = Server(kind, os.environ[kind.upper()], os.path.join(directory, "data"), flags)
-    try:
-        server.start()
+    with fid_server(kind, Path(directory, "data"), *flags) as server:
         outcomes = [use(client, os.path.join(directory, str(number)), server, files) for number, client in enumerate(clients)]
-    finally:
-        server.kill9()
     print(f"| Client | Version | Registry | {' | '.join(step.capitalize() for step in STEPS)} |")
     print("|---" * (3 + len(STEPS)) + "|")
     for client, (cells, _) in zip(clients, outcomes):

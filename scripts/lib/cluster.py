@@ -6,39 +6,36 @@ A client tries all masters in turn, the one that answered last first, until one 
 import http.client
 import json
 import os
-import signal
-import subprocess
 import threading
 import time
+from pathlib import Path
 from typing import NamedTuple
 
-from process import ScriptError, ServerProcess
-from servers import free_port, get_json, request
+from dulse_process import Dulse
+from launcher import READY_LIMIT_S, reserve_port
+from process import ScriptError
+from servers import get_json, request
 
-READY_LIMIT_S = 60
 # A client gives a master that does not answer up after this long and asks the next.
 TRY_S = 1
 # What no master answers within this time has failed.
 GIVE_UP_S = 10
 
 
-class Node(ServerProcess):
-    """One process: a master, a volume server, or both."""
+class Node(Dulse):
+    """A master or a volume server. Its `command` is derived only once, so that a check can edit it."""
+
+    command: list
 
     def __init__(self, role, program, directory, port, flags, host="127.0.0.1", prefix=()):
+        super().__init__(Path(directory), *flags, role=role, ip=host, ports=[port] * 3)
         self.address = f"{host}:{port}"
-        self.name = f"{role} {self.address}"
         self.cluster_address = f"{host}:{port + 10000}"
-        self.directory = directory
-        self.log_path = f"{directory}.log"
-        self.command = [*prefix, program, role, f"--dir={directory}", *flags]
-        self.env = {name: value for name, value in os.environ.items() if not name.startswith("DULSE_")}
-        self.process = None
+        self.binary, self.prefix, self.has_root_key = program, prefix, False
+        super().configure()
 
-    def start(self):
-        os.makedirs(self.directory, exist_ok=True)
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=self.env)
+    def configure(self):
+        pass
 
     def signal(self, number):
         self.process.send_signal(number)
@@ -48,30 +45,27 @@ class Cluster:
     """Masters that know each other, and volume servers that know all of them."""
 
     def __init__(self, program, directory, masters=3, volume_servers=3):
-        ports = _distinct_ports(masters + volume_servers)
+        ports = sorted(reserve_port() for _ in range(masters + volume_servers))
         self.peers = ",".join(f"127.0.0.1:{port}" for port in ports[:masters])
         self.masters = [
-            Node("master", program, os.path.join(directory, f"master-{port}"), port,
-                 [f"--port={port}", f"--peers={self.peers}"])
+            Node("master", program, os.path.join(directory, f"master-{port}"), port, [f"--peers={self.peers}"])
             for port in ports[:masters]
         ]
         self.volume_servers = [
             Node("volume", program, os.path.join(directory, f"volume-{port}"), port,
-                 [f"--port={port}", f"--master={self.peers}", "--max-volumes=100"])
+                 [f"--master={self.peers}", "--max-volumes=100"])
             for port in ports[masters:]
         ]
 
     def start(self):
         for node in (*self.masters, *self.volume_servers):
-            node.start()
+            node.launch()
         self.wait_until_whole()
         self.wait_until("somebody assigns", lambda: self.assigns(self.leader()))
 
     def kill_all(self):
         for node in (*self.masters, *self.volume_servers):
-            if node.process is not None:
-                node.signal(signal.SIGCONT)
-                node.kill9()
+            node.kill9()
 
     def leader(self):
         """The master that says it leads; none while nobody does."""
@@ -191,10 +185,3 @@ def _try_json(address, path):
         return get_json(address, path, timeout=1)
     except (OSError, http.client.HTTPException, ScriptError):
         return None
-
-
-def _distinct_ports(count):
-    ports = set()
-    while len(ports) < count:
-        ports.add(free_port())
-    return sorted(ports)

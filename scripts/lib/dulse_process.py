@@ -11,8 +11,8 @@ from typing import Any
 
 from launcher import Word, attempt, environment, output_of, reserve_port, run, wait_until
 from process import ScriptError
-from s3_endpoints import Certificates, Endpoint, responds
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY, Certificates, Endpoint, responds
+from servers import can_assign
 
 MASTER_PORT, VOLUME_PORT, S3_PORT = 9333, 8080, 8333
 
@@ -96,6 +96,11 @@ class Dulse(Endpoint):
         return Admin(self.binary, self.master, self.settings)
 
     def launch(self) -> None:
+        self.configure()
+        super().launch()
+
+    def configure(self) -> None:
+        """Derives `command` and `env` from the other attributes."""
         ports = {
             "server": {"master-port": self.master_port, "volume-port": self.volume_port, "s3-port": self.s3_port},
             "master": {"port": self.master_port},
@@ -108,10 +113,16 @@ class Dulse(Endpoint):
         self.command = [*self.prefix, self.binary, self.role, *flags, *(self.tls.flags if self.tls else ())]
         root_key = {"DULSE_S3_ACCESS_KEY": ACCESS_KEY, "DULSE_S3_SECRET_KEY": SECRET_KEY} if self.has_root_key else {}
         self.env = self.base_environment() | self.settings | root_key
-        super().launch()
 
     def has_announced(self) -> bool:
         return bool(re.search("^ready$", self.output(), re.MULTILINE))
 
     def is_ready(self) -> object:
         return self.has_announced() and (self.role in ("master", "volume") or responds(f"{self.url}/readyz", self.tls))
+
+
+class FidServer(Dulse):
+    """A `dulse server` that is ready once it assigns a fid."""
+
+    def is_ready(self) -> object:
+        return can_assign(self.master)

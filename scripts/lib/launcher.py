@@ -3,17 +3,19 @@
 import http.client
 import os
 import re
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
-from process import ScriptError, ServerProcess
-from servers import READY_LIMIT_S, free_port, say
+from process import STOP_LIMIT_S, TICKS_PER_S, ScriptError
+from servers import free_port, say
 
 Word = str | Path
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.02, 0.2
+READY_LIMIT_S = 60
 
 _reserved_ports: set[int] = set()
 
@@ -65,7 +67,7 @@ def wait_until[T](what: str, probe: Callable[[], T | None], limit_s: float = 60)
     raise ScriptError(f"not within {limit_s} s: {what}{last}")
 
 
-class Process(ServerProcess):
+class Process:
     """A program that can be stopped, killed and started again. It runs while the context is open.
 
     Leaving the context raises if the program has exited by itself, and prints the end of its log after an error.
@@ -125,6 +127,25 @@ class Process(ServerProcess):
         if self.exit_code is not None:
             raise ScriptError(f"{self.name} exited with {self.exit_code}:\n{self.log_tail(20)}")
 
+    def stop(self) -> int | None:
+        """Asks it to stop, and waits. Returns its exit code, if it was launched."""
+        return self._end(signal.SIGTERM)
+
+    def kill9(self) -> int | None:
+        return self._end(signal.SIGKILL)
+
+    def _end(self, number: int) -> int | None:
+        process, self.process = self.process, None
+        if process is None:
+            return None
+        process.send_signal(number)
+        try:
+            return process.wait(timeout=STOP_LIMIT_S)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+            raise ScriptError(f"{self.name} did not stop within {STOP_LIMIT_S} s\n{self.log_tail()}") from None
+
     def crash(self) -> None:
         """Kills it, and raises if it had exited by itself."""
         self.require_running()
@@ -144,6 +165,18 @@ class Process(ServerProcess):
     def output(self) -> str:
         """What it has printed since it was last launched."""
         return self.log_path.read_bytes()[self._log_start :].decode(errors="replace")
+
+    def log_tail(self, lines: int = 40) -> str:
+        with self.log_path.open(encoding="utf-8", errors="replace") as log:
+            return "".join(log.readlines()[-lines:])
+
+    def cpu_seconds(self) -> float:
+        """Its user and system time so far."""
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(") ")[2].split()
+        return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
+
+    def resident_bytes(self) -> int:
+        return self.memory_bytes("VmRSS")
 
     def memory_bytes(self, field: str = "VmHWM") -> int:
         """A field of /proc/PID/status, by default the peak. Zero if it has exited but was not yet reaped."""

@@ -22,9 +22,8 @@ from pathlib import Path
 from typing import Any
 
 from entry import run_check
-from launcher import Process, reserve_port, run
+from launcher import READY_LIMIT_S, Process, reserve_port, run
 from process import STOP_LIMIT_S, TICKS_PER_S, ScriptError
-from servers import READY_LIMIT_S
 
 SUPERUSER = "postgres"
 # The limit of `commit_delay`.

@@ -12,7 +12,8 @@ from typing import Any
 
 from launcher import Process, reserve_port, run
 from s3_client import S3
-from s3_server import ACCESS_KEY, SECRET_KEY
+
+ACCESS_KEY, SECRET_KEY = "script-access-key", "script-secret-key"
 
 
 class Certificates:

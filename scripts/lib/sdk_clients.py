@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 BUILD_COMMANDS = {
     "javascript": ["npm install --no-audit --no-fund --ignore-scripts --loglevel=error"],

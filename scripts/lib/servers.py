@@ -1,22 +1,13 @@
-"""Starts and stops the servers that the scripts compare, and measures them from outside.
-
-Each server has its own directory and its own loopback ports, is waited for with a deadline, and is
-ended by its process id. Nothing here knows what a script proves.
-"""
+"""Free ports, and requests to the servers that the scripts start."""
 
 import http.client
 import json
-import os
 import random
 import socket
 import ssl
-import subprocess
 import sys
-import time
 
-from process import ScriptError, ServerProcess
-
-READY_LIMIT_S = 60
+from process import ScriptError
 
 
 def say(text):
@@ -67,103 +58,9 @@ def get_json(address, path, timeout=60, tls=None):
     return json.loads(body)
 
 
-class Server(ServerProcess):
-    """One process that is a master and a volume server: `dulse server`, with S3, or `weed server`."""
-
-    def __init__(self, kind, program, directory, extra=(), env=None):
-        self.kind = self.name = kind
-        self.directory = directory
-        self.master_port = free_port()
-        self.volume_port, self.s3_port = free_port(), free_port()
-        while len({self.master_port, self.volume_port, self.s3_port}) < 3:
-            self.volume_port, self.s3_port = free_port(), free_port()
-        self.master = f"127.0.0.1:{self.master_port}"
-        self.volume = f"127.0.0.1:{self.volume_port}"
-        self.log_path = os.path.join(os.path.dirname(directory), f"{os.path.basename(directory)}.log")
-        self.env = {name: value for name, value in os.environ.items() if not name.startswith("DULSE_")}
-        self.env.update(env or {})
-        arguments = _dulse_arguments if kind == "dulse" else _weed_arguments
-        self.command = [program, *arguments(self), *extra]
-        self.process = None
-        self.started_at = None
-
-    def start(self, wait=True):
-        """Starts the process; with `wait`, returns when it can assign, and says how long it took."""
-        os.makedirs(self.directory, exist_ok=True)
-        with open(self.log_path, "ab") as log:
-            self.started_at = time.monotonic()
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=self.env)
-        if wait:
-            self.wait_until("it assigns a fid", self.can_assign)
-        return time.monotonic() - self.started_at
-
-    def can_assign(self):
-        status, _, body = request(self.master, "GET", "/dir/assign", timeout=15)
-        return status == 200 and b'"fid"' in body
-
-    def wait_until(self, what, probe, limit_s=READY_LIMIT_S):
-        """Polls `probe`, whose failures to connect count as no, until it says yes."""
-        deadline = time.monotonic() + limit_s
-        while time.monotonic() < deadline:
-            if self.process.poll() is not None:
-                raise ScriptError(f"{self.kind} ended with {self.process.returncode}:\n{self.log_tail()}")
-            try:
-                if probe():
-                    return
-            except (OSError, http.client.HTTPException):
-                pass
-            time.sleep(0.002)
-        raise ScriptError(f"{self.kind}: not within {limit_s} s: {what}\n{self.log_tail()}")
-
-
-class VolumeServer(ServerProcess):
-    """Another volume server of a cluster."""
-
-    def __init__(self, first, number=2):
-        self.name = f"{first.kind}'s volume server {number}"
-        self.directory = f"{first.directory}-{number}"
-        self.log_path = self.directory + ".log"
-        self.env, self.process = first.env, None
-        port = free_port()
-        self.address = f"127.0.0.1:{port}"
-        if first.kind == "dulse":
-            arguments = [f"--dir={self.directory}", f"--port={port}", f"--master={first.master}"]
-        else:
-            arguments = [
-                f"-dir={self.directory}", f"-port={port}", f"-mserver={first.master}", "-max=1000",
-                "-ip=127.0.0.1", "-preStopSeconds=0",
-            ]
-        self.command = [first.command[0], "volume", *arguments]
-
-    def start(self):
-        os.makedirs(self.directory, exist_ok=True)
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=self.env)
-        return self
-
-
-def _dulse_arguments(server):
-    return [
-        "server",
-        f"--dir={server.directory}",
-        f"--master-port={server.master_port}",
-        f"--volume-port={server.volume_port}",
-        f"--s3-port={server.s3_port}",
-    ]
-
-
-def _weed_arguments(server):
-    return [
-        "server",
-        f"-dir={server.directory}",
-        "-ip=127.0.0.1",
-        "-ip.bind=127.0.0.1",
-        f"-master.port={server.master_port}",
-        f"-volume.port={server.volume_port}",
-        "-volume.max=1000",
-        "-volume.preStopSeconds=0",
-        "-master.telemetry=false",
-    ]
+def can_assign(master):
+    status, _, body = request(master, "GET", "/dir/assign", timeout=15)
+    return status == 200 and b'"fid"' in body
 
 
 def assign(server, count):

@@ -12,7 +12,7 @@ import servers
 from aws_clients import ROLE_ARN, Credentials, Statement, client, create_user, policy_document
 from process import ScriptError
 from s3_client import S3
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 USER, BATCH, SHORT_KEY_BYTES, LONG_KEY_BYTES = "app", 1000, 64, 1024
 POLICY_BYTES, SESSION_POLICY_BYTES = 20 << 10, 2 << 10

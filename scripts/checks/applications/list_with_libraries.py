@@ -10,7 +10,7 @@ from urllib.parse import quote
 from stored_keys import Entry, Query
 
 from s3_client import REGION
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 OPERATIONS = {
     "v1": "list_objects",

@@ -12,7 +12,7 @@ from stored_keys import Entry, Query
 
 from launcher import run
 from process import ScriptError
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 
 def _recursion(query: Query) -> list[str]:

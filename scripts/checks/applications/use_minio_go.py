@@ -15,8 +15,7 @@ from job import Job
 from dulse_process import Dulse, new_master_keys
 from process import ScriptError
 from programs import find_program
-from s3_endpoints import Certificates, Endpoint, Minio
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY, Certificates, Endpoint, Minio
 
 MODULE, VERSION = "github.com/minio/minio-go/v7", "v7.4.1"
 SUITE_LIMIT_S = 1800

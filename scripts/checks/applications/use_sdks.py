@@ -25,8 +25,7 @@ from isolation import add_host_names
 from launcher import attempt
 from process import ScriptError
 from s3_client import S3
-from s3_endpoints import Certificates, nginx
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY, Certificates, nginx
 from sdk_clients import BUILD_COMMANDS, build_client, client_environment
 
 SOURCES = Path(__file__).resolve().with_name("sdks")

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 from aws_clients import Credentials
 from s3_client import REGION
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 ALGORITHM, BOUNDARY = "AWS4-HMAC-SHA256", "form-boundary"
 ALLOWED, DENIED = "allowed", "denied"

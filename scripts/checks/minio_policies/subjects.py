@@ -12,7 +12,7 @@ from wire import send
 
 from aws_clients import Credentials, Statement, assume_role, client, create_user, policy_document
 from minio_client import Alias, Mc
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 POLICY_NAME = "generated"
 ALLOW_ALL: list[Statement] = [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]

@@ -15,8 +15,7 @@ from tenants import Judge, Tenant, iam_archive, random_tenant
 
 from launcher import environment, reserve_port
 from process import ScriptError
-from s3_endpoints import Endpoint, Minio, responds
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY, Endpoint, Minio, responds
 
 # Names the buckets in which root sends the probes.
 CONTROL = "control"

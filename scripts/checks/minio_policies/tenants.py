@@ -19,7 +19,7 @@ from tenant_policies import EVERYTHING, Statement, random_bucket_policy, random_
 
 from aws_clients import Credentials
 from process import ScriptError
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 PLACEHOLDER = re.compile(r"\bann\b")
 # What follows the tenant's name in those of its identities. MinIO accepts them all, and AWS only the first.

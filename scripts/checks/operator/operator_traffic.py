@@ -18,7 +18,7 @@ from operator_site import Site
 from dulse_process import S3_PORT
 from ledger import Entry
 from s3_client import S3
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 BUCKET = "traffic"
 GATEWAY_FLAGS = {"s3-access-key": ACCESS_KEY, "DULSE_S3_SECRET_KEY": SECRET_KEY, "s3-buckets": BUCKET}

@@ -27,7 +27,7 @@ from browser import Browser
 from dulse_process import Dulse, new_secret
 from entry import positive, run_check
 from launcher import wait_until
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 from servers import get_json, say
 
 HOSTS = ("127.0.0.11", "127.0.0.12", "127.0.0.13")

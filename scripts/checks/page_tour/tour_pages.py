@@ -5,7 +5,7 @@ from pathlib import Path
 
 from browser import Browser
 from process import ScriptError
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 from servers import get_json, say
 
 LOOKS = {"light": (1280, 900, False), "dark": (1280, 900, True), "phone": (375, 740, False)}

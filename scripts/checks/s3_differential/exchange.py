@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 import servers
 from process import ScriptError
 from s3_client import S3
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 
 SYMBOL = re.compile(r"@[a-z0-9-]+@")
 ABSENT_VERSION = "@absent-version@"

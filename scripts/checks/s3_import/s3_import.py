@@ -44,8 +44,7 @@ from launcher import run
 from minio_client import Alias, Mc
 from programs import find_program
 from s3_client import S3
-from s3_endpoints import Minio
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY, Minio
 from seeds import parse_seeds
 
 MINIO_PARTS = ["benchmark", "cut-over"]

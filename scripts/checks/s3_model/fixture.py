@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from gateway import Gateway, Mismatch, Refused
-from s3_server import ACCESS_KEY
+from s3_endpoints import ACCESS_KEY
 from shapes import ALL_USERS, FUTURE, Params, lookup, sample, with_member
 
 KEY, SOURCE_KEY = "key", "source"

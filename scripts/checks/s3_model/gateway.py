@@ -16,7 +16,7 @@ from botocore.exceptions import ClientError
 
 from process import ScriptError
 from s3_client import S3
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY
 from servers import request
 from shapes import Params
 

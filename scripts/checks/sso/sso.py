@@ -33,8 +33,7 @@ from entry import run_check
 from expectations import Expectations
 from isolation import isolate
 from launcher import attempt, reserve_port
-from s3_endpoints import Certificates
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_endpoints import ACCESS_KEY, SECRET_KEY, Certificates
 from servers import get_json, say
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs/reference/identity.md"
