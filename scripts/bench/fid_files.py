@@ -131,7 +131,7 @@ def write_volume(directory: Path, volume: int, files: int, size: int) -> list[st
 
 def fetch_p99_ms(server: Dulse, scratch: Path, fids: list[str], meanwhile: Callable[[], object]) -> tuple[float, float]:
     """Also returns the seconds that `meanwhile` took."""
-    load = Load(server, scratch, "gets", fids, LISTING_LIMIT_S, script="get.lua", connections=8, pace_ms=2)
+    load = Load(server, scratch, "gets", fids, LISTING_LIMIT_S, connections=8, pace_ms=2)
     try:
         # Until wrk has read its fids, the signal would end it without a report.
         time.sleep(0.5)

@@ -1,12 +1,10 @@
-"""Measures latency and memory beside thousands of stalled connections.
+"""Stores and reads files beside thousands of stalled connections.
 
-    scripts/check hostile [--connections 2000] [--dir DIR]
+    scripts/check hostile [--connections 2000] [--seconds 15]
 
 The connections announce bodies and send little or nothing, take nothing of their responses, or never end a request's
-head. Prints the p99 of other reads and writes beside the undisturbed one. Exit 1 if a request fails. Needs wrk.
-
-Loads run in slices; the median of a few slices counts. Hostile connections that the server closes are
-opened again.
+head. Those that the server closes are opened again. Prints the server's memory. Exit 1 if another client's request
+fails, takes ten seconds, or returns something wrong.
 """
 
 import argparse
@@ -14,7 +12,6 @@ import gzip
 import os
 import resource
 import socket
-import statistics
 import sys
 import threading
 import time
@@ -23,50 +20,36 @@ from pathlib import Path
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
-from costs import record_cost  # noqa: E402
 from dulse_process import FidServer  # noqa: E402
+from file_ledger import BackgroundLoad, FidApi, Ledger  # noqa: E402
 from servers import ScriptError, assign, request, say  # noqa: E402
-from wrk_load import Load, fresh_fids, write_body  # noqa: E402
 
-SLICE_S = 4
-SLICES = 5
-RATE_PER_S = 1500
 CLIENTS = 32
-KEPT = 20_000
+PAUSE_S = 0.02
+REQUEST_LIMIT_S = 10
 PLAIN_BYTES = 7 << 20
 
 
 def main():
     options = parse()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    directory = os.path.join(options.dir, "hostile")
-    server = FidServer(Path(directory, "data"))
-    body = os.path.join(directory, "body")
-    crowds = []
-    try:
-        server.start()
-        write_body(body)
-        load = Load(server, directory, "kept", fresh_fids(server, KEPT), SLICE_S, body=body)
-        kept, _ = load.split(load.counts()["used"])
-        heads = hostile_heads(server)
-        slice_p99(server, directory, body, kept)
-        undisturbed = median(server, directory, body, kept)
-        report("undisturbed", undisturbed, memory_mb(server))
-        for name, head in heads.items():
-            crowds.append(Crowd(server.volume, head, options.connections))
-            crowds[-1].wait_until_full()
-            disturbed, memory = median(server, directory, body, kept), memory_mb(server)
-            report(f"and {options.connections} {name}", disturbed, memory)
-    finally:
-        for crowd in crowds:
-            crowd.stop()
-        server.kill9()
+    ledger, crowds = Ledger(), []
+    with FidServer(Path(os.environ["SCRATCH"], "data")) as server:
+        try:
+            use(server, ledger, options.seconds, "undisturbed")
+            for name, head in hostile_heads(server).items():
+                crowds.append(Crowd(server.volume, head, options.connections))
+                crowds[-1].wait_until_full()
+                use(server, ledger, options.seconds, f"and {options.connections} {name}")
+        finally:
+            for crowd in crowds:
+                crowd.stop()
 
 
 def parse():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--connections", type=int, default=2000)
-    parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
+    parser.add_argument("--seconds", type=float, default=15)
     return parser.parse_args()
 
 
@@ -129,29 +112,13 @@ def is_closed(one):
         return True
 
 
-def slice_p99(server, directory, body, kept):
-    """The 99th percentiles of paced writes and reads, in milliseconds."""
-    pace_ms = CLIENTS * 1000 // RATE_PER_S
-    fids = fresh_fids(server, RATE_PER_S * SLICE_S * 2)
-    puts = Load(server, directory, "puts", fids, SLICE_S, body=body, connections=CLIENTS, pace_ms=pace_ms)
-    gets = Load(server, directory, "gets", kept, SLICE_S, script="get.lua", connections=CLIENTS, pace_ms=pace_ms)
-    return gets.counts()["p99_ms"], puts.counts()["p99_ms"]
-
-
-def median(server, directory, body, kept):
-    slices = [slice_p99(server, directory, body, kept) for _ in range(SLICES)]
-    return [statistics.median(of_one) for of_one in zip(*slices)]
-
-
-def memory_mb(server):
-    return server.resident_bytes() >> 20
-
-
-def report(what, p99, memory):
-    say(f"{what}: p99 of reads {p99[0]:.1f} ms, of writes {p99[1]:.1f} ms; {memory} MB")
-    record_cost(f"{what}: p99 of reads, ms", p99[0], noise=1)
-    record_cost(f"{what}: p99 of writes, ms", p99[1], noise=1)
-    record_cost(f"{what}: memory, MB", memory)
+def use(server, ledger, seconds, what):
+    api = FidApi(lambda: [server.master], limit_s=REQUEST_LIMIT_S)
+    with BackgroundLoad(ledger, [api] * CLIENTS, PAUSE_S) as load:
+        time.sleep(seconds)
+    say(f"{what}: {load.summary()}; {server.resident_bytes() >> 20} MiB")
+    if load.failed or not load.succeeded:
+        raise ScriptError(f"requests failed: {load.failed[:5]}")
 
 
 if __name__ == "__main__":

@@ -68,6 +68,7 @@ GROUPS = {
             reads="docs/guide/maintenance.md",
         ),
         "engine-deep": Check("checks/engine_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),
+        "many-collections": Check("checks/many_collections.py", Small("--collections 20")),
         "mutations": Check("checks/mutations.py", Small("--patterns"), needs_dulse=False, reads="volume/*.rs"),
     },
     "Cluster faults": {
@@ -143,7 +144,7 @@ GROUPS = {
         "weed-reads-ours": Check("checks/weed_reads_ours.py", DOWNLOAD),
     },
     "Bad input": {
-        "hostile": Check("checks/hostile.py", SPEED, "wrk"),
+        "hostile": Check("checks/hostile.py", Small("--connections 50 --seconds 1")),
         "parsers": Check("checks/parsers.py", CARGO_TEST, "cargo", needs_dulse=False),
         "s3-policy-limit": Check("bench/policy_limit/policy_limit.py", SPEED, requirements=AWS_CLIENTS),
     },
@@ -209,7 +210,6 @@ GROUPS = {
             "bench/fid_files.py", Small("--only ls --only vacuum --only commands --scale 0.01"), "wrk curl"
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
-        "many-collections": Check("checks/many_collections.py", Small("--collections 20")),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
         ),
