@@ -1,21 +1,28 @@
-"""Follows a server's failure and repair on the status pages, in Chromium.
+"""Opens the status pages in Chromium: under traffic, through failures and a repair, and with 5,000 volumes.
 
-    scripts/check pages [--pictures docs/pictures] [--dir DIR] [--only night|files|many-volumes]...
+    scripts/check pages [--only FLOW]... [--pictures DIR] [--minutes 2] [--look light|dark|phone]... [--dir DIR]
 
-Tables sort and filter, and files are stored and read, also in dark mode, on a phone, and with 5,000 volumes. Exit 1 if
-something is wrong, is loaded from elsewhere, or is an error on the console. --pictures says where screenshots go.
-Needs chromium, chromium-driver and iproute2, and root or user namespaces.
+    night         a server fails under load, and its replicas are replaced; tables sort and filter
+    files         two files are uploaded and one is previewed, for the manual's pictures
+    many-volumes  the time to load the pages of 5,000 volumes on 100 simulated servers
+    tour          three servers get light traffic for --minutes; then every page in each look, also during outages
+
+Exit 1 if a request fails, or a page is wrong or too wide, clips a table, logs an error, hides an outage or loads
+something from elsewhere, or a graph is empty, repeats a label or does not fit its samples.
+
+With only `tour`, the servers listen on 127.0.0.11 to 127.0.0.13 of this machine, and it prints their addresses and S3
+key, so that you can look around meanwhile. With --dir their data and graphs are kept, and a later run continues them.
+
+Needs chromium and chromium-driver. The other flows also need iproute2, and root or user namespaces.
 """
 
 import argparse
+import contextlib
 import json
 import os
-import shutil
 import subprocess
 import sys
-import tempfile
 import threading
-import time
 from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -25,13 +32,17 @@ from browser import Browser  # noqa: E402
 from cluster import Cluster, Node  # noqa: E402
 from costs import record_cost  # noqa: E402
 from dulse_process import Dulse, FidServer  # noqa: E402
+from entry import run_check  # noqa: E402
 from isolation import isolate  # noqa: E402
+from launcher import reserve_port, wait_until  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
-from servers import ScriptError, free_port, get_json, request, say  # noqa: E402
+from page_tour.page_tour import tour  # noqa: E402
+from page_tour.tour_pages import LOOKS, check_console  # noqa: E402
+from servers import ScriptError, get_json, request, say  # noqa: E402
 
 DULSE = os.environ["DULSE"]
 VERDICT = "return document.querySelector('#health .answer').textContent.toLowerCase()"
-FITS = "return document.documentElement.scrollWidth <= innerWidth"
+FLOWS = ("night", "files", "many-volumes", "tour")
 
 
 class Pages:
@@ -42,41 +53,41 @@ class Pages:
 
     def picture(self, name):
         if self.pictures:
-            os.makedirs(self.pictures, exist_ok=True)
             self.browser.screenshot(os.path.join(self.pictures, f"{name}.png"), is_whole=False)
 
     def check(self, what):
-        """Nothing went wrong so far, and nothing came from elsewhere."""
-        errors, hosts = self.browser.hear()
-        # The console asks when its key expires, and IAM does not know every key.
-        errors = [error for error in errors if "Action=ListAccessKeys" not in error]
-        strangers = {host for host in hosts if host and not host.startswith("127.0.0.1:")}
-        if errors or strangers:
-            raise ScriptError(f"{what}: errors {errors}, other hosts {strangers}")
+        check_console(self.browser, what)
         say(f"{what}: no error, nothing from elsewhere")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pictures")
-    parser.add_argument("--dir", default=os.environ.get("SCRATCH"))
-    parser.add_argument("--only", action="append", choices=["night", "files", "many-volumes"])
+    parser.add_argument("--only", action="append", choices=FLOWS)
+    parser.add_argument("--pictures", type=Path)
+    parser.add_argument("--minutes", type=float, default=2)
+    parser.add_argument("--look", action="append", choices=LOOKS)
+    parser.add_argument("--dir", type=Path)
     options = parser.parse_args()
-    directory = os.path.abspath(tempfile.mkdtemp(prefix="pages-", dir=options.dir))
-    # The master probes the simulated servers, whose addresses may belong to something else on this machine.
-    isolate(Path(directory))
-    pages = Pages(options.pictures and os.path.abspath(options.pictures))
-    os.chdir(directory)
-    try:
-        if not options.only or "night" in options.only:
-            a_night(pages)
-        if not options.only or "files" in options.only:
-            files(pages, directory)
-        if not options.only or "many-volumes" in options.only:
-            many_volumes(pages, directory)
-    finally:
-        pages.browser.close()
-        shutil.rmtree(directory, ignore_errors=True)
+    if options.minutes < 1:
+        parser.error("--minutes must be at least 1, so that each graph has a line")
+    for directory in filter(None, (options.pictures, options.dir)):
+        directory.mkdir(parents=True, exist_ok=True)
+    flows, scratch = set(options.only or FLOWS), Path(os.environ["SCRATCH"])
+    pictures = options.pictures and options.pictures.resolve()
+    if flows != {"tour"}:
+        # The master probes the simulated servers, whose addresses may belong to something else on this machine.
+        isolate(scratch)
+        pages = Pages(pictures)
+        with contextlib.closing(pages.browser), contextlib.chdir(scratch):
+            if "night" in flows:
+                a_night(pages)
+            if "files" in flows:
+                files(pages, scratch)
+            if "many-volumes" in flows:
+                many_volumes(pages, scratch)
+    if "tour" in flows:
+        with contextlib.chdir(options.dir or scratch):
+            tour(options.minutes, options.look or list(LOOKS), pictures)
 
 
 def a_night(pages):
@@ -95,7 +106,7 @@ def a_night(pages):
         cluster.start()
         gateway.start()
         s3 = gateway.s3
-        wait_for(lambda: s3.call("PUT", "photos")[0] == 200)
+        wait_until("the bucket exists", lambda: s3.call("PUT", "photos")[0] == 200)
         master = cluster.masters[0].address
         clients = [threading.Thread(target=use, args=(master, is_over), daemon=True) for _ in range(3)]
         clients.append(threading.Thread(target=use_s3, args=(s3, is_over), daemon=True))
@@ -158,7 +169,7 @@ def use_s3(s3, is_over):
 
 
 def tables(pages, master):
-    """Volumes sorted and filtered without a new page; dark, and on a telephone."""
+    """Volumes sorted and filtered without a new page."""
     browser = pages.browser
     browser.open(f"http://{master}/ui/volumes")
     # In one script, because a refresh replaces the link.
@@ -171,26 +182,16 @@ def tables(pages, master):
     browser.wait("filtered", "return location.search.includes('writable') && document.querySelectorAll('tbody tr').length < 30")
     if not browser.run("return window.isOld"):
         raise ScriptError("the page was loaded anew")
-    for width, is_dark in ((1280, True), (380, False)):
-        browser.look(width, 800, is_dark)
-        for path in ("/ui", "/ui/volumes", "/ui/events"):
-            browser.open(f"http://{master}{path}")
-            if not browser.run(FITS):
-                raise ScriptError(f"{path} is wider than {width} px")
-    browser.look()
     # A page that stayed open would log errors once its master is killed.
     browser.open(f"http://{master}/ui/icon.svg")
     pages.check("tables")
 
 
 def files(pages, directory):
-    """A bucket is made, a file is stored, read, and deleted; another one without a key."""
+    """Files are stored, read and previewed."""
     browser = pages.browser
-    server = FidServer(Path(directory, "one"))
-    try:
-        server.start()
+    with FidServer(Path(directory, "one")) as server:
         file = os.path.join(directory, "a picture ü.png")
-        shutil.copy(os.path.join(HERE, "../../shared/pages/icon.svg"), os.path.join(directory, "icon.svg"))
         with open(file, "wb") as made:
             made.write(b"\x89PNG" + os.urandom(300_000))
         browser.open(f"http://{server.master}/ui/fids")
@@ -206,44 +207,7 @@ def files(pages, directory):
         browser.wait("a preview", "return document.querySelector('#preview img')?.naturalWidth")
         pages.picture("file")
         browser.look()
-        keys = [DULSE, "s3", "key", "list", "--json", f"--master={server.master}"]
-        key = json.loads(subprocess.run(keys, capture_output=True, check=True).stdout.splitlines()[0])
-        browser.open(f"http://{server.master}/ui/files")
-        browser.type("[name=access]", key["access_key"])
-        browser.type("[name=secret]", key["secret_key"])
-        browser.click("#enter button")
-        browser.wait("the buckets", "return !document.querySelector('#files').hidden")
-        browser.type("#make input", "holidays")
-        browser.click("#make button")
-        browser.wait("a bucket", "return document.querySelector('#rows a')")
-        browser.click("#rows a")
-        browser.type("#chosen", f"{file}\n{directory}/icon.svg")
-        browser.wait("two files", "return document.querySelectorAll('#rows a').length === 2")
-        browser.run("navigator.clipboard.writeText = async text => { window.copied = text; }")
-        browser.click("#rows input")
-        browser.click(".selection [name=links]")
-        browser.wait("the lifetime is asked for", "return document.querySelector('#sharing')")
-        browser.click("#sharing .primary")
-        browser.click("#sharing header button")
-        link, _ = browser.wait("a link", "return window.copied")
-        same(request(f"127.0.0.1:{server.s3_port}", "GET", "/" + link.split("/", 3)[3])[2], file)
-        browser.run("window.confirm = () => true")
-        browser.click(".selection .danger")
-        browser.wait("one file", "return document.querySelectorAll('#rows a').length === 1")
-        # Names that XML cannot have, in a folder that is deleted with all that is in it.
-        put = "return fetch(link('PUT', arguments[0]), { method: 'PUT' }).then(answer => answer.status)"
-        for name in ("one", "t\x01wo ü+%"):
-            if browser.run(put, f"holidays/folder/{name}") != 200:
-                raise ScriptError(f"{name!r} is not stored")
-        browser.run("location.reload()")
-        browser.wait("the same place without a key", "return document.querySelector('#rows a')?.textContent === 'folder/'")
-        browser.run("window.confirm = () => true")
-        browser.click("#rows input")
-        browser.click(".selection .danger")
-        browser.wait("one file again", "return document.querySelectorAll('#rows a').length === 1")
         pages.check("files")
-    finally:
-        server.kill9()
 
 
 def same(data, path):
@@ -255,14 +219,14 @@ def same(data, path):
 def many_volumes(pages, directory):
     """5,000 volumes on 100 servers."""
     browser = pages.browser
-    port = free_port()
+    port = reserve_port()
     master = Node("master", DULSE, os.path.join(directory, "many"), port, [])
     many = ManyServers(100, 50)
     try:
         master.start()
-        wait_for(lambda: get_json(master.address, "/cluster/status")["IsLeader"])
+        wait_until("it leads", lambda: get_json(master.address, "/cluster/status")["IsLeader"])
         many.join(DULSE, master)
-        wait_for(lambda: get_json(master.address, "/ui/status.json")["capacity"]["writable_volumes"] == 5_000)
+        wait_until("all are writable", lambda: get_json(master.address, "/ui/status.json")["capacity"]["writable_volumes"] == 5_000)
         for path in ("/ui", "/ui/volumes?sort=Size"):
             times = []
             for _ in range(5):
@@ -277,16 +241,5 @@ def many_volumes(pages, directory):
         master.kill9()
 
 
-def wait_for(probe, limit_s=60):
-    deadline = time.monotonic() + limit_s
-    while time.monotonic() < deadline:
-        try:
-            if probe():
-                return
-        except (OSError, ScriptError):
-            pass
-        time.sleep(0.05)
-    raise ScriptError("the master did not come up")
-
-
-main()
+if __name__ == "__main__":
+    run_check(main)

@@ -170,11 +170,10 @@ GROUPS = {
             "chromedriver /usr/share/color/icc/ghostscript /usr/share/backgrounds/mate",
         ),
         "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm openssl"),
-        "page-tour": Check("checks/page_tour/page_tour.py", Small("--minutes 1 --look phone"), "chromedriver"),
         "sso": Check(
             "checks/sso/sso.py", DOWNLOAD, f"{ISOLATED} java mvn chromedriver openssl", requirements=AWS_CLIENTS
         ),
-        "pages": Check("checks/pages.py", SPEED, f"{ISOLATED} chromedriver"),
+        "pages": Check("checks/pages.py", Small("--only tour --minutes 1 --look phone"), "chromedriver", ISOLATED),
     },
     "Benchmarks against other stores": {
         "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),

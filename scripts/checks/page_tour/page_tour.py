@@ -1,34 +1,21 @@
-"""Runs three servers under light traffic, then opens every page in Chromium: light, dark and at a phone's width.
-At the end it stops one server and then another, and opens the pages again.
+"""Runs three servers under light traffic, and opens every page. Then it stops one server and another, and looks again.
 
-    scripts/check page-tour [--minutes 60] [--pictures DIR] [--dir DIR] [--look light|dark|phone]...
-
-It prints the cluster's addresses and S3 key, so that you can look around meanwhile. The servers listen on 127.0.0.11
-to 127.0.0.13, get 2 to 9 requests per second, and are backed up at the start. With --dir their data and graphs are
-kept, and a later run continues them, for example with another build.
-
-Exit 1 if a request fails, a page is too wide, clips a table, logs an error or hides an outage, the cluster page is too
-long, or a graph is empty, repeats a label or does not fit its samples.
-
-Needs chromium and chromedriver.
+A later run in the same directory continues their data and graphs.
 """
 
-import argparse
 import contextlib
-import os
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from tour_pages import LOOKS, Tour, check_without_traffic, require
-from tour_traffic import Traffic
-
 from browser import Browser
 from dulse_process import Dulse, new_secret
-from entry import positive, run_check
 from launcher import wait_until
 from s3_endpoints import ACCESS_KEY, SECRET_KEY
 from servers import get_json, say
+
+from .tour_pages import Tour, check_without_traffic, require
+from .tour_traffic import Traffic
 
 HOSTS = ("127.0.0.11", "127.0.0.12", "127.0.0.13")
 # Fixed, so that a later run finds its peers, and not the defaults, which a development server may have.
@@ -60,7 +47,8 @@ def running_cluster() -> Iterator[list[Dulse]]:
         yield servers
 
 
-def check(minutes: float, looks: list[str], pictures: Path | None) -> None:
+def tour(minutes: float, looks: list[str], pictures: Path | None) -> None:
+    """In the current directory, because the pages' footer shows the master's directory as it was given."""
     is_new = not SECRET.exists()
     with running_cluster() as servers:
         master = servers[0].master
@@ -88,27 +76,3 @@ def check(minutes: float, looks: list[str], pictures: Path | None) -> None:
             for look in looks:
                 Tour(browser, look, pictures).outage(master)
         require(not traffic.failures, f"every request succeeds: {traffic.failures[:5]}")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--minutes", type=positive(float), default=60)
-    parser.add_argument("--pictures", type=Path)
-    parser.add_argument("--dir", type=Path)
-    parser.add_argument("--look", action="append", choices=LOOKS)
-    options = parser.parse_args()
-    if options.minutes < 1:
-        parser.error("--minutes must be at least 1, so that each graph has a line")
-    for directory in filter(None, (options.pictures, options.dir)):
-        directory.mkdir(parents=True, exist_ok=True)
-    pictures = options.pictures and options.pictures.resolve()
-    # The pages' footer shows the master's directory as it was given.
-    with (
-        tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")) as scratch,
-        contextlib.chdir(options.dir or scratch),
-    ):
-        check(options.minutes, options.look or list(LOOKS), pictures)
-
-
-if __name__ == "__main__":
-    run_check(main)

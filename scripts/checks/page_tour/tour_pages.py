@@ -27,6 +27,16 @@ def require(condition: object, what: str) -> None:
         raise ScriptError(f"violated: {what}")
 
 
+def check_console(browser: Browser, what: str) -> None:
+    """Since the last call, the browser has logged no error, and has loaded nothing from elsewhere."""
+    errors, hosts = browser.hear()
+    # The console asks when its key expires, and IAM does not know the root key.
+    errors = [error for error in errors if "Action=ListAccessKeys" not in error]
+    require(not errors, f"{what} has no script errors: {errors}")
+    strangers = {host for host in hosts if host and not host.startswith("127.0.0.")}
+    require(not strangers, f"{what} loads nothing from elsewhere: {strangers}")
+
+
 def check_without_traffic(browser: Browser, master: str) -> None:
     browser.open(f"http://{master}/ui")
     browser.wait("a note instead of graphs", "return document.body.innerText.includes('No requests were recorded')")
@@ -60,9 +70,7 @@ class Tour:
         require(fits, f"{name} fits the window in {self.look}")
         is_clipped = "return [...document.querySelectorAll('.scroll')].some(it => it.scrollWidth > it.clientWidth)"
         require(not self.browser.run(is_clipped), f"{name} shows its whole tables in {self.look}")
-        # The console asks when its key expires, and IAM does not know the root key.
-        errors = [error for error in self.browser.hear()[0] if "Action=ListAccessKeys" not in error]
-        require(not errors, f"{name} has no script errors: {errors}")
+        check_console(self.browser, name)
 
     def cluster(self, master: str) -> None:
         self.browser.open(f"http://{master}/ui")

@@ -1,0 +1,1 @@
+"""The flow `tour` of `scripts/check pages`."""
