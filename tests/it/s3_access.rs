@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use reqwest::Method;
+use serde_json::json;
 
 use crate::{
     harness::{Server, eventually},
@@ -97,4 +98,27 @@ fn usage_and_quotas_are_in_the_command_line_and_the_metrics_and_survive_a_crash(
         assert_eq!(root.send(Method::DELETE, target, &[], Vec::new()).status, 204);
     }
     eventually("the series go", LIMIT, || (!metrics().contains("photos")).then_some(()));
+}
+
+#[test]
+fn a_denied_listing_names_only_the_prefixes_that_its_caller_may_list() {
+    let server = Server::builder().start();
+    Caller::of(&server).put("/photos", Vec::new());
+    let listing = |effect, bucket, prefixes: &[&str]| {
+        json!({"Effect": effect, "Action": "s3:ListBucket", "Resource": format!("arn:aws:s3:::{bucket}"),
+               "Condition": {"StringLike": {"s3:prefix": prefixes}}})
+    };
+    let policy = json!({"Version": "2012-10-17", "Statement": [
+        listing("Allow", "photos", &["home/${aws:username}/*", "shared/*", "revoked/*"]),
+        listing("Deny", "photos", &["revoked/*"]),
+        listing("Allow", "films", &["elsewhere/*"]),
+    ]});
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, policy.to_string()).unwrap();
+    ok(&server, &["user", "add", "app", "--policy", file.path().to_str().unwrap()]);
+    let app = new_key(&server, &["key", "add", "--user", "app"]);
+
+    let denial = app.get("/photos?list-type=2").text().replace("&quot;", "\"");
+    assert!(denial.contains(r#"It may list the prefixes ["home/app/","shared/"]<"#), "{denial}");
+    assert_eq!(app.get("/photos?list-type=2&prefix=home%2Fapp%2F").status, 200);
 }

@@ -116,19 +116,8 @@ pub fn authorize<'a>(
         .filter(|policy| policy.dialect == Dialect::Aws || principal.credential().is_none());
     let mut by_statement = None;
     if bucket_policy.is_some() || principal.has_policies() {
-        let query = Query {
-            user: principal.user_name(),
-            generation: principal.generation(),
-            service_account: principal.root_service_account(),
-            is_session: principal.is_session(),
-            role_session: principal.role_session(),
-            action,
-            on_minio: resource.on_minio,
-            arn: &resource.arn(),
-            existing_tags: resource.object.map(|object| &object.tags),
-            request,
-            work: request.work(),
-        };
+        let arn = resource.arn();
+        let query = query_of(principal, action, resource, &arn, request);
         let is_restricted = rules.is_some_and(|it| it.bucket.blocks().restrict_public_buckets);
         let decision = by_policies(principal, bucket_policy, is_restricted, &query);
         match query.work.aborted().map_or(decision, Decision::Aborted) {
@@ -141,6 +130,29 @@ pub fn authorize<'a>(
         .or_else(|| built_in(principal.user()?, action, resource.bucket))
         .or_else(|| by_ownership_or_acl(principal.user(), action, &rules?.bucket, resource))
         .map_or(Decision::NotAllowed, Decision::Allowed)
+}
+
+/// What the statements of policies are matched against. `arn` is that of the resource.
+pub(super) fn query_of<'a>(
+    principal: &'a Principal,
+    action: Action,
+    resource: Resource<'a>,
+    arn: &'a str,
+    request: &'a dyn Context,
+) -> Query<'a> {
+    Query {
+        user: principal.user_name(),
+        generation: principal.generation(),
+        service_account: principal.root_service_account(),
+        is_session: principal.is_session(),
+        role_session: principal.role_session(),
+        action,
+        on_minio: resource.on_minio,
+        arn,
+        existing_tags: resource.object.map(|object| &object.tags),
+        request,
+        work: request.work(),
+    }
 }
 
 /// Whether the principal may perform the action regardless of the bucket policy. The bucket's owner

@@ -13,6 +13,7 @@ pub mod entities;
 pub mod group_mapping;
 mod hints;
 pub mod identities;
+pub mod listable;
 pub(crate) mod loading;
 pub mod managed_policies;
 pub mod oidc;

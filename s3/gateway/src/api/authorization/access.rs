@@ -5,6 +5,7 @@ use dulse_s3_store::{
         authorize::{Resource, authorize, is_exempt_from_bucket_policy},
         bucket_rules::BucketRules,
         decision::Decision,
+        listable::listable_prefixes,
         policy::{
             action::{AclNeed, Action},
             arn::ACCOUNT,
@@ -28,7 +29,10 @@ use dulse_s3_store::{
 };
 use http::Method;
 
-use super::{condition_keys::RequestKeys, denial::enforce};
+use super::{
+    condition_keys::RequestKeys,
+    denial::{enforce, with_listable_prefixes},
+};
 use crate::api::{
     context::Context,
     errors::{S3Error, S3Result},
@@ -90,7 +94,14 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     {
         return Ok(());
     }
-    require(cx, action, Resource { on_minio: cx.operation.on_minio, ..cx.resource() })?;
+    let resource = Resource { on_minio: cx.operation.on_minio, ..cx.resource() };
+    if let Err(denial) = require(cx, action, resource) {
+        if !cx.operation.name.starts_with("ListObject") {
+            return Err(denial);
+        }
+        let prefixes = listable_prefixes(&cx.principal, action, resource, &RequestKeys::of(cx));
+        return Err(with_listable_prefixes(denial, prefixes));
+    }
     require_implied(cx, action, cx.resource(), &RequestKeys::of(cx))
 }
 

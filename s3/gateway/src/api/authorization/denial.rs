@@ -60,3 +60,13 @@ pub fn enforce(
     let hint = if work.lacks_address() { UNKNOWN_ADDRESS } else { "" };
     Err(S3Error::denied(format!("{caller} may not {action} on {arn}: {cause}{hint}")))
 }
+
+/// Adds to the denial of a listing the prefixes that its caller may list. The console reads them from
+/// the message, as a JSON array.
+pub(super) fn with_listable_prefixes(denial: S3Error, prefixes: Vec<String>) -> S3Error {
+    if prefixes.is_empty() {
+        return denial;
+    }
+    let prefixes = serde_json::Value::from(prefixes);
+    S3Error::denied(format!("{}. It may list the prefixes {prefixes}", denial.cause()))
+}

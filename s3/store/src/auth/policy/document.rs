@@ -282,6 +282,13 @@ impl Policy {
         self.statements.iter().any(|it| it.effect == Effect::Allow)
     }
 
+    /// The prefixes under which a statement may allow the query's listing. Other conditions, and the
+    /// statements that deny, are not considered.
+    pub(crate) fn named_prefixes(&self, query: &Query<'_>) -> Vec<String> {
+        let patterns = self.statements.iter().flat_map(|it| it.prefix_patterns(query));
+        patterns.filter_map(|it| it.expanded_start(query)).filter(|it| !it.is_empty()).collect()
+    }
+
     /// Whether any Allow statement covers the action, on any resource.
     pub fn may_allow(&self, action: Action) -> bool {
         self.statements.iter().any(|it| it.effect == Effect::Allow && it.actions.contains(action))

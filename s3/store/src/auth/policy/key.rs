@@ -72,6 +72,9 @@ pub enum Key {
 }
 
 impl Key {
+    /// `s3:prefix`.
+    pub(crate) const PREFIX: Self = Self::Parameter("prefix");
+
     /// Parses the name of a condition key, ignoring case. A tag's name keeps its case here, but is
     /// also matched without regard to case.
     pub fn parse(text: &str) -> Result<Self, String> {
@@ -96,7 +99,7 @@ impl Key {
             ("s3:authtype", _) => Self::AuthType,
             ("s3:signatureversion", _) => Self::SignatureVersion,
             ("s3:versionid", _) => Self::VersionId,
-            ("s3:prefix", _) => Self::Parameter("prefix"),
+            ("s3:prefix", _) => Self::PREFIX,
             ("s3:delimiter", _) => Self::Parameter("delimiter"),
             ("s3:max-keys", _) => Self::Parameter("max-keys"),
             ("s3:objectcreationoperation", _) => Self::CreatesObject,

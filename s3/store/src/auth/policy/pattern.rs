@@ -82,6 +82,13 @@ impl Pattern {
         }
     }
 
+    /// Returns the text before the pattern's first wildcard, with the query's values for its
+    /// variables. `None` if a variable has no value.
+    pub(super) fn expanded_start(&self, query: &Query<'_>) -> Option<String> {
+        let is_text = |token: &&Token| !matches!(token, Token::AnyText | Token::AnyChar);
+        self.0.iter().take_while(is_text).map(|token| token.text(Some(query))).collect()
+    }
+
     pub(super) fn is_everything(&self) -> bool {
         self.0 == [Token::AnyText]
     }

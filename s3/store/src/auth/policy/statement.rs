@@ -8,6 +8,7 @@ use super::{
     arn::{S3_ARN, in_own_account, split_iam, split_principal, user_arn},
     condition::Condition,
     json::{Json, Members, refuse_remaining},
+    key::Key,
     pattern::{Pattern, Wildcards},
     query::Query,
 };
@@ -142,6 +143,20 @@ impl Statement {
         query.service_account.is_some()
             && (self.effect, self.dialect) == (Effect::Deny, Dialect::Aws)
             && self.applies_by(resource, &Query { user: query.service_account, ..*query })
+    }
+
+    /// The patterns of `s3:prefix` in the conditions, if the statement may allow the query's action on
+    /// its resource.
+    pub(super) fn prefix_patterns(
+        &self,
+        query: &Query<'_>,
+    ) -> impl Iterator<Item = &Pattern> + use<'_> {
+        let NegatableList { items, is_negated } = &self.resources;
+        let may_allow = self.effect == Effect::Allow
+            && self.actions.contains(query.action)
+            && items.iter().any(|pattern| pattern.matches(query.arn, query)) != *is_negated;
+        let conditions = if may_allow { &self.conditions[..] } else { &[] };
+        conditions.iter().filter(|it| it.key == Key::PREFIX).flat_map(Condition::patterns)
     }
 
     /// The names in `Principal` or `NotPrincipal`.
