@@ -318,6 +318,7 @@ impl Store {
             } else {
                 dir.space().available_bytes()
             },
+            withheld_bytes: dir.space().withheld_bytes(),
             min_free_bytes: dir.min_free_bytes(),
             is_low: dir.is_low(),
             trouble: dir.failure().map(str::to_owned),

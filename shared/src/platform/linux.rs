@@ -143,6 +143,7 @@ fn space(stat: &StatVfs) -> Space {
     Space {
         total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
         free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
+        withheld_bytes: stat.f_bfree.saturating_sub(stat.f_bavail).saturating_mul(stat.f_frsize),
         free_files: (stat.f_files > 0).then_some(stat.f_favail),
         is_read_only: stat.f_flag.contains(StatVfsMountFlags::RDONLY),
     }

@@ -119,6 +119,10 @@ fn space(stat: &StatFs) -> Space {
     Space {
         total_bytes: stat.f_blocks.saturating_mul(stat.f_bsize.into()),
         free_bytes: stat.f_bavail.saturating_mul(stat.f_bsize.into()),
+        withheld_bytes: stat
+            .f_bfree
+            .saturating_sub(stat.f_bavail)
+            .saturating_mul(stat.f_bsize.into()),
         free_files: (stat.f_files > 0).then_some(stat.f_ffree),
         is_read_only: stat.f_flags & MNT_RDONLY != 0,
     }

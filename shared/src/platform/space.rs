@@ -8,6 +8,8 @@ pub struct Space {
     pub total_bytes: u64,
     /// The bytes available without privileges.
     pub free_bytes: u64,
+    /// The free bytes that the file system keeps for root or for itself, such as ext4's 5 %.
+    pub withheld_bytes: u64,
     /// The number of free inodes; `None` if the number of files has no limit.
     pub free_files: Option<u64>,
     pub is_read_only: bool,

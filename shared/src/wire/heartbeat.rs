@@ -76,6 +76,9 @@ pub struct DirReport {
     pub total_bytes: u64,
     /// The free space of the directory's file system.
     pub free_bytes: u64,
+    /// The free space that the file system keeps for root or for itself. It is not in `free_bytes`.
+    #[serde(default)]
+    pub withheld_bytes: u64,
     /// The directory's reserve. With less free space than this, no volumes are created and no fids
     /// are assigned.
     #[serde(default)]
@@ -245,9 +248,56 @@ pub struct RefusedVolume {
 }
 
 impl DirReport {
-    /// The percentage of the directory's file system that is in use.
+    /// The size of the directory's file system, without the space that it withholds.
+    pub const fn offered_bytes(&self) -> u64 {
+        self.total_bytes.saturating_sub(self.withheld_bytes)
+    }
+
+    pub const fn used_bytes(&self) -> u64 {
+        self.offered_bytes().saturating_sub(self.free_bytes)
+    }
+
+    /// The percentage of the directory's file system that is in use, as `df` calculates it.
     pub fn used_percent(&self) -> u64 {
-        let used = self.total_bytes.saturating_sub(self.free_bytes);
-        used.saturating_mul(100).checked_div(self.total_bytes).unwrap_or(0)
+        self.used_bytes().saturating_mul(100).checked_div(self.offered_bytes()).unwrap_or(0)
+    }
+
+    /// How many more full volumes fit above the reserve, and within `max_volumes`.
+    pub fn further_volumes(&self, volume_bytes: u64) -> u64 {
+        let slots = u64::from(self.max_volumes.saturating_sub(self.volumes));
+        let spare_bytes = self.free_bytes.saturating_sub(self.min_free_bytes);
+        spare_bytes.checked_div(volume_bytes).map_or(slots, |fitting| fitting.min(slots))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dir() -> DirReport {
+        DirReport {
+            dir: "/data".to_owned(),
+            disk: DiskType::default(),
+            max_volumes: 50_000,
+            volumes: 2,
+            total_bytes: 250 << 30,
+            free_bytes: 60 << 30,
+            withheld_bytes: 170 << 30,
+            min_free_bytes: 2 << 30,
+            is_low: false,
+            trouble: None,
+        }
+    }
+
+    #[test]
+    fn the_space_that_a_file_system_withholds_is_not_used() {
+        assert_eq!(dir().used_bytes(), 20 << 30);
+        assert_eq!(dir().used_percent(), 25);
+    }
+
+    #[test]
+    fn further_volumes_need_both_space_and_a_slot() {
+        assert_eq!(dir().further_volumes(2 << 30), 29);
+        assert_eq!(DirReport { max_volumes: 8, ..dir() }.further_volumes(2 << 30), 6);
     }
 }

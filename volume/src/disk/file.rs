@@ -184,6 +184,8 @@ pub struct Capacity {
     pub total_bytes: u64,
     /// The bytes available to this process.
     pub free_bytes: u64,
+    /// The free bytes that the file system keeps from this process.
+    pub withheld_bytes: u64,
     /// The number of free inodes.
     pub free_files: u64,
     /// The device number, which changes if the disk is unmounted.

@@ -91,6 +91,7 @@ impl Disk for RealDisk {
         Ok(Capacity {
             total_bytes: space.total_bytes,
             free_bytes: space.free_bytes,
+            withheld_bytes: space.withheld_bytes,
             free_files: space.free_files.unwrap_or(u64::MAX),
             device: fs::metadata(dir)?.dev(),
             is_read_only: space.is_read_only,

@@ -278,7 +278,14 @@ impl Disk for SimulatedDisk {
         }
         let (device, is_read_only) = state.mounted;
         let free_files = u64::MAX;
-        Ok(Capacity { total_bytes, free_bytes, free_files, device, is_read_only })
+        Ok(Capacity {
+            total_bytes,
+            free_bytes,
+            withheld_bytes: 0,
+            free_files,
+            device,
+            is_read_only,
+        })
     }
 
     fn pool(&self, _dir: &Path) -> io::Result<StoragePool> {

@@ -126,6 +126,11 @@ impl DirSpace {
         (measured.total_bytes, measured.free_bytes) == (0, 0)
     }
 
+    /// The free space that the file system keeps for root or for itself, as last measured.
+    pub(crate) fn withheld_bytes(&self) -> u64 {
+        self.counts().measured.withheld_bytes
+    }
+
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.reserve.bytes(self.counts().measured.total_bytes)
     }

@@ -126,11 +126,11 @@ pub(super) fn status(settings: &HttpSettings) -> Status {
 impl DiskStatus {
     #[expect(clippy::cast_precision_loss, reason = "shown as a percentage")]
     fn of(dir: DirReport) -> Self {
-        let percent = |bytes: u64| match dir.total_bytes {
+        let percent = |bytes: u64| match dir.offered_bytes() {
             0 => 0.0,
             total => bytes as f64 * 100.0 / total as f64,
         };
-        let used = dir.total_bytes.saturating_sub(dir.free_bytes);
+        let used = dir.used_bytes();
         Self {
             all: dir.total_bytes,
             used,
@@ -238,6 +238,7 @@ mod tests {
             volumes: 1,
             total_bytes: 200,
             free_bytes: 50,
+            withheld_bytes: 0,
             min_free_bytes: 1 << 30,
             is_low: false,
             trouble: None,

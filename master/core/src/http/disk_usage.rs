@@ -15,7 +15,7 @@ use crate::{
 pub struct DiskUsageView {
     #[serde(flatten)]
     pub usage: DiskUsage,
-    /// The total size of the servers' file systems.
+    /// The total size of the servers' file systems, without the space that they withhold.
     #[serde(skip)]
     size_bytes: u64,
 }
@@ -35,7 +35,7 @@ impl DiskUsageView {
             let alive = topology.sorted_by_location(|server| server.is_alive);
             let mut total = Usage { free_bytes: free_bytes(&alive), ..Usage::default() };
             let size_bytes =
-                sum_file_systems(&alive, |server, index| server.dirs[index].total_bytes);
+                sum_file_systems(&alive, |server, index| server.dirs[index].offered_bytes());
             let free_by_host = free_bytes_by_host(&alive);
             let mut servers = Vec::new();
             for server in alive {

@@ -34,10 +34,10 @@ impl TopologyChange {
 
 /// Other programs on a disk change its free space all the time, and with it the number of slots.
 fn has_only_drifted((before, after): (&DirReport, &DirReport)) -> bool {
-    let DirReport { free_bytes, max_volumes, .. } = *before;
+    let DirReport { free_bytes, withheld_bytes, max_volumes, .. } = *before;
     let spare_bytes = free_bytes.saturating_sub(before.min_free_bytes);
     let empty_slots = u64::from(max_volumes.saturating_sub(before.volumes));
-    *before == DirReport { free_bytes, max_volumes, ..after.clone() }
+    *before == DirReport { free_bytes, withheld_bytes, max_volumes, ..after.clone() }
         && free_bytes.abs_diff(after.free_bytes) <= spare_bytes / DRIFT_SHARE
         && u64::from(max_volumes.abs_diff(after.max_volumes)) <= empty_slots / DRIFT_SHARE
 }
