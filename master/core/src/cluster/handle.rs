@@ -115,7 +115,9 @@ impl Cluster {
             log,
             volume_size_limit_bytes,
             started: clock.boot(),
-            events: EventBoard::default(),
+            events: EventBoard::starting_until(
+                clock.wall_ns() / 1_000_000 + JOIN_WINDOW.as_secs() * 1_000,
+            ),
             gateways: GatewayBoard::default(),
             masters: MasterBoard::default(),
             access: AccessBoard::default(),
@@ -146,6 +148,7 @@ impl Cluster {
         cluster.follow_desired(&mut cluster.topology.lock());
         cluster.rebuild(&cluster.topology.lock());
         cluster.observe_leader();
+        cluster.events.follow_replay(&*cluster.log, true);
         cluster
     }
 
@@ -304,6 +307,9 @@ impl Cluster {
             self.rebuild(&topology);
         } else if is_stale || !self.are_layouts_current() {
             self.rebuild_within_budget(&topology);
+        }
+        if self.are_layouts_current() {
+            self.events.follow_replay(&*self.log, self.has_just_started());
         }
     }
 

@@ -3,10 +3,13 @@
 //! Timestamps increase strictly and identify the events, so a client can ask for those after its
 //! last one, even across a restart of the master. Routine activity is kept apart from
 //! the major events, which the thousands of volumes of one server would otherwise displace.
+//!
+//! An event's time is when this master learned of it. What a starting master learns is of the past,
+//! so the changes that its Raft log replays are no events, and the servers that it finds are marked.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use dulse_master_raft::raft::Leadership;
+use dulse_master_raft::{cluster_log::ClusterLog, raft::Leadership};
 use dulse_shared::{
     plural::counted,
     wire::{ClusterEvent, EventKind},
@@ -55,10 +58,24 @@ struct Lists {
     major: VecDeque<ListedEvent>,
     activity: VecDeque<ListedEvent>,
     last_ms: u64,
+    /// Until this time, a server that joins may have been running for long.
+    starting_until_ms: u64,
 }
 
 impl Lists {
-    fn push(&mut self, kind: EventKind, server: String, text: String, volumes: usize, at_ms: u64) {
+    fn push(
+        &mut self,
+        kind: EventKind,
+        server: String,
+        mut text: String,
+        volumes: usize,
+        at_ms: u64,
+    ) {
+        let is_arrival =
+            matches!(kind, EventKind::Joined | EventKind::MasterJoined | EventKind::LeaderChanged);
+        if is_arrival && at_ms < self.starting_until_ms {
+            text += " (before or while this master started)";
+        }
         self.last_ms = at_ms.max(self.last_ms + 1);
         let list = if kind.is_major() { &mut self.major } else { &mut self.activity };
         if list.len() >= MAX_EVENTS {
@@ -68,14 +85,46 @@ impl Lists {
     }
 }
 
+/// How far a master has come with the Raft entries from before its start.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Replay {
+    /// The leader may have yet to send some.
+    #[default]
+    Receiving,
+    /// They end at this index.
+    Until(u64),
+    Over,
+}
+
 #[derive(Default)]
 pub struct EventBoard {
     observer: Mutex<Observer>,
     pub(in crate::cluster) volume_observer: Mutex<VolumeObserver>,
+    replay: Mutex<Replay>,
     lists: Mutex<Lists>,
 }
 
 impl EventBoard {
+    /// The board of a master that hears from every running server by `at_ms`.
+    pub(crate) fn starting_until(at_ms: u64) -> Self {
+        let lists = Lists { starting_until_ms: at_ms, ..Lists::default() };
+        Self { lists: Mutex::new(lists), ..Self::default() }
+    }
+
+    /// Notes whether the replay is over. The volumes of every applied entry must have been observed.
+    pub(crate) fn follow_replay(&self, log: &dyn ClusterLog, has_just_started: bool) {
+        let mut replay = self.replay.lock();
+        *replay = match *replay {
+            Replay::Over => Replay::Over,
+            _ if log.confirmed_term().is_some() => Replay::Over,
+            Replay::Receiving if !has_just_started && log.leadership().leader.is_some() => {
+                Replay::Until(log.last_index())
+            }
+            Replay::Until(index) if log.has_applied(index) => Replay::Over,
+            unfinished => unfinished,
+        };
+    }
+
     /// Returns the volume server events since the last call. The caller must record them, in order.
     pub(crate) fn observe_servers(&self, topology: &Topology) -> Vec<ClusterEvent> {
         self.observer.lock().observe_servers(topology)
@@ -101,7 +150,11 @@ impl EventBoard {
         self.lists.lock().push(kind, server.to_owned(), text, 0, at_ms);
     }
 
+    /// Records an event of volumes, unless it may come from the replay.
     pub(crate) fn record_volumes(&self, event: VolumesEvent, at_ms: u64) {
+        if *self.replay.lock() != Replay::Over {
+            return;
+        }
         let VolumesEvent { kind, text, volumes } = event;
         self.lists.lock().push(kind, String::new(), text, volumes, at_ms);
     }
@@ -187,6 +240,34 @@ fn log(ClusterEvent { kind, text, .. }: &ClusterEvent) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::InMemoryLog;
+
+    #[test]
+    fn a_restarted_follower_lists_no_repair_until_it_has_replayed_its_log() {
+        let board = EventBoard::default();
+        let log = InMemoryLog::founded(false);
+        let repair = || {
+            let kind = EventKind::RepairStarted;
+            board.record_volumes(VolumesEvent { kind, text: String::new(), volumes: 1 }, 7);
+            board.since(0, EventScope::All).len()
+        };
+        board.follow_replay(&log, true);
+        assert_eq!(repair(), 0);
+        *board.replay.lock() = Replay::Until(log.last_index());
+        assert_eq!(repair(), 0);
+        board.follow_replay(&log, false);
+        assert_eq!(repair(), 1);
+    }
+
+    #[test]
+    fn a_server_that_a_starting_master_finds_is_not_said_to_be_new() {
+        let board = EventBoard::starting_until(100);
+        for at_ms in [99, 100] {
+            board.record_activity(EventKind::MasterJoined, "a:1", "joined".to_owned(), at_ms);
+        }
+        let texts = board.since(0, EventScope::All).into_iter().map(|event| event.text);
+        assert!(texts.eq(["joined (before or while this master started)", "joined"]));
+    }
 
     #[test]
     fn the_last_thousand_events_are_listed_in_order_from_a_cursor() {
@@ -207,6 +288,7 @@ mod tests {
     #[test]
     fn the_repairs_after_a_failure_share_one_line() {
         let board = EventBoard::default();
+        board.follow_replay(&InMemoryLog::founded(true), true);
         let leader = Some("a:1".parse().unwrap());
         board.record(board.observe_leader(&Leadership { is_leader: false, term: 1, leader }), 7);
         for kind in [EventKind::RepairStarted, EventKind::RepairFinished].repeat(20) {
