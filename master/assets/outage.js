@@ -9,7 +9,7 @@ const banner = document.getElementById('outage');
 function describe(verdict, { headline, data, service }) {
   const title = headline.text.replace(/^./, letter => letter.toUpperCase());
   const cause = verdict === 'unavailable' ? service : [data, service].find(({ level }) => level in TONES);
-  return cause ? `${title}. ${cause.text}` : `${title}.`;
+  return cause ? `${title}. ${withQuotes(cause.text)}` : `${title}.`;
 }
 
 async function update() {

@@ -50,8 +50,10 @@ async function refresh() {
     const url = location.href;
     const answer = await fetch(url, { cache: 'no-store', signal: AbortSignal.timeout(LIMIT_MS) });
     const text = await answer.text();
-    if (!answer.ok) throw new Error(text);
     const page = new DOMParser().parseFromString(text, 'text/html');
+    // The subject of this page is gone, and the server has a page that says so. A proxy's 404 lacks the layout.
+    if (answer.status === 404 && page.getElementById('silence')) return location.reload();
+    if (!answer.ok) throw new Error(text);
     document.title = page.title;
     rememberMasters(page);
     for (const part of page.querySelectorAll('[data-live]')) {
@@ -108,6 +110,8 @@ document.addEventListener('click', event => {
   if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   go(link.getAttribute('href'));
+  const filter = document.querySelector('input[name=q]');
+  if (filter) filter.value = new URLSearchParams(location.search).get('q') ?? '';
 });
 
 for (const form of document.querySelectorAll('form[method=get]')) {

@@ -1,4 +1,4 @@
-// How the scripts of all pages write sizes. `Frame::bytes` does the same for templates.
+// How the scripts of all pages write sizes and messages. `Frame` does the same for templates.
 'use strict';
 
 function bytes(value) {
@@ -10,3 +10,6 @@ function bytes(value) {
 
 /// Messages are written for the command line, where a size has no space.
 const withSpacedSizes = message => message.replace(/(?<=^|[\s(])([\d.]+)([KMGTP]?B)(?=$|[\s),;:.])/g, '$1 $2');
+
+/// Messages have their commands between backticks, which a page shows as code, or in plain text as quotes.
+const withQuotes = message => message.replace(/`([^`]*)`/g, '“$1”');

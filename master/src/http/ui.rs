@@ -13,7 +13,6 @@ use dulse_master_core::{
     cluster::boards::EventScope,
     http::{
         css,
-        overview::{Span, spans},
         render::Reply,
         state::HttpState,
         view::{EventView, StatusView, VolumeView, all_volumes, event_views, status_view},
@@ -88,7 +87,7 @@ impl<'a> FindingLine<'a> {
 struct VolumesPage {
     frame: PageFrame,
     table: Table<VolumeView>,
-    /// The number of volumes in each state.
+    /// The number of volumes in each state. One with a pending move is in two.
     states: BTreeMap<String, usize>,
 }
 
@@ -169,10 +168,6 @@ impl ClusterPage<'_> {
         all.chunk_by(|one, next| one.sentence == next.sentence).map(FindingLine::of).collect()
     }
 
-    fn spans(&self, message: &str) -> Vec<Span> {
-        spans(message)
-    }
-
     fn servers_up(&self) -> usize {
         self.rows.iter().filter(|row| row.is_up()).count()
     }
@@ -223,15 +218,18 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
     let mut volumes = all_volumes(&state);
     volumes.sort_by_key(|volume| css::urgency(volume.css_class));
     let mut states = BTreeMap::new();
-    for volume in &volumes {
-        *states.entry(volume.state_words()).or_default() += 1;
+    for state in volumes.iter().flat_map(VolumeView::states) {
+        *states.entry(state.replace('_', " ")).or_default() += 1;
     }
     let table = Table::new(volumes, &VOLUME_COLUMNS, &uri, |volume| {
         let VolumeView { id, ttl, disk, .. } = volume;
         let collection = volume.collection_label();
-        let state = volume.state_words();
+        let state = Vec::from_iter(volume.states()).join(" ").replace('_', " ");
         let servers = volume.servers.join(" ");
-        let mut fields = format!("collection={collection} state={}", volume.state);
+        let mut fields = format!("collection={collection}");
+        for state in volume.states() {
+            fields += &format!(" state={state}");
+        }
         for server in &volume.holders {
             fields += &format!(" server={server} machine={}", host_of(server));
         }

@@ -6,7 +6,6 @@ use dulse_master_core::{
     coding::coding_status,
     health::absences::absent_servers,
     http::{
-        overview::{Span, spans},
         params::{Params, bad_request},
         render::Reply,
         state::HttpState,
@@ -54,7 +53,7 @@ struct VolumePage {
 #[template(path = "no_volume.html")]
 struct ProblemPage {
     frame: PageFrame,
-    message: Vec<Span>,
+    message: String,
 }
 
 impl ReplicaView {
@@ -118,7 +117,7 @@ pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
         Ok(detail) => detail,
         Err(problem) => {
             let html =
-                ProblemPage { frame: frame("Volumes", &uri), message: spans(&problem.message) };
+                ProblemPage { frame: frame("Volumes", &uri), message: problem.message.clone() };
             return Ok((problem.into_response().status(), page(html.render())?).into_response());
         }
     };

@@ -45,6 +45,13 @@ pub struct Frame {
     pub tab: &'static str,
 }
 
+/// A part of a message that is either plain text or a command.
+#[derive(PartialEq, Eq, Debug)]
+pub struct MessagePart {
+    pub text: String,
+    pub is_code: bool,
+}
+
 impl Frame {
     /// The four tabs of the first release, with their paths. [`Frame::tabs`] returns all current
     /// tabs.
@@ -77,6 +84,16 @@ impl Frame {
 
     pub fn is_at(&self, tab: &str) -> bool {
         self.tab == tab
+    }
+
+    /// Splits a message for `message.html`. Messages are written for the command line, and have
+    /// their commands between backticks.
+    pub fn parts(&self, message: &str) -> Vec<MessagePart> {
+        let part = |(index, text): (usize, &str)| MessagePart {
+            text: text.to_owned(),
+            is_code: index % 2 == 1,
+        };
+        message.split('`').enumerate().map(part).collect()
     }
 
     pub fn bytes(&self, bytes: &u64) -> String {
@@ -180,6 +197,13 @@ pub fn page(html: Result<String, impl Display>) -> Result<Response, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn commands_in_a_message_become_code() {
+        let parts = Frame::default().parts("1.5 GB of 'a': run `dulse x 3MB`");
+        let texts: Vec<_> = parts.iter().map(|part| (part.text.as_str(), part.is_code)).collect();
+        assert_eq!(texts, [("1.5 GB of 'a': run ", false), ("dulse x 3MB", true), ("", false)]);
+    }
 
     #[test]
     fn sizes_have_three_digits_and_a_space_and_counts_have_commas() {

@@ -4,6 +4,7 @@ use super::operator::{LIMIT, address, fetch, upload};
 use crate::{
     copies::cluster,
     harness::{Server, eventually},
+    http::get,
     s3_client::Caller,
 };
 
@@ -76,6 +77,16 @@ fn a_full_cluster_says_that_its_data_is_readable() {
 fn the_space_left_respects_the_limit_on_volumes() {
     let server = Server::builder().flag("--max-volumes=3").flag("--volume-size-limit=2MB").start();
     await_page(&server, &["<b>6 MB</b> left for new data", "<code>--max-volumes"]);
+}
+
+#[test]
+fn a_volume_server_counts_the_volumes_that_fit_and_not_its_slots() {
+    let server = Server::builder().flag("--volume-size-limit=30GB").start();
+    upload(&server, "", 100);
+    let page = get(&format!("{}/ui", server.volume_url())).text();
+    let further = page.split_once("space for ").unwrap().1.split(' ').next().unwrap();
+    let free_bytes = dulse_shared::platform::space_at(server.dir()).unwrap().free_bytes;
+    assert!(further.parse::<u64>().unwrap() <= free_bytes / (30 << 30) + 1, "{page}");
 }
 
 #[test]

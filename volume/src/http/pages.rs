@@ -195,6 +195,10 @@ impl VolumeLine {
 }
 
 impl ServerPage {
+    fn further_volumes(&self, dir: &DirReport) -> u64 {
+        dir.further_volumes(self.overview.volume_size_limit_bytes)
+    }
+
     /// The problem to show at the top of the page, if any.
     fn trouble(&self) -> Option<String> {
         let Overview { cluster, dirs, unserved, .. } = &self.overview;

@@ -56,13 +56,6 @@ pub struct OverviewTile {
     pub detail: String,
 }
 
-/// A part of a finding's message that is either plain text or a command.
-#[derive(PartialEq, Eq, Debug)]
-pub struct Span {
-    pub text: String,
-    pub is_code: bool,
-}
-
 impl Overview {
     pub(super) fn of(state: &HttpState, assessment: &Assessment) -> Self {
         let cluster = &state.cluster;
@@ -203,14 +196,6 @@ fn time_until(secs: u64) -> String {
     }
 }
 
-/// Splits a command-line message into spans for a web page. Commands in backticks become code
-/// spans.
-pub fn spans(message: &str) -> Vec<Span> {
-    let span =
-        |(index, text): (usize, &str)| Span { text: text.to_owned(), is_code: index % 2 == 1 };
-    message.split('`').enumerate().map(span).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -225,12 +210,5 @@ mod tests {
         assert_eq!(answer(3 * DAY_SECS), OverviewTile::new("in about 3 days", "warn", detail));
         assert_eq!(answer(YEAR_SECS), OverviewTile::new("in about 12 months", "", detail));
         assert_eq!(answer(u64::MAX).headline, "in over 10 years");
-    }
-
-    #[test]
-    fn commands_in_a_message_become_code() {
-        let found = spans("1.5 GB of 'a': run `dulse x 3MB`");
-        let texts: Vec<_> = found.iter().map(|span| (span.text.as_str(), span.is_code)).collect();
-        assert_eq!(texts, [("1.5 GB of 'a': run ", false), ("dulse x 3MB", true), ("", false)]);
     }
 }

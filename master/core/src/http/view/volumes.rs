@@ -4,14 +4,17 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::cluster_state::ClusterState;
-use dulse_shared::wire::{VolumeConfig, VolumeReport};
+use dulse_shared::{
+    id::ServerId,
+    wire::{VolumeConfig, VolumeReport, VolumeState},
+};
 use serde::Serialize;
 
 use crate::{
     cluster::activity::has_leaving_member,
     health::{disks, moves},
     http::{css, state::HttpState},
-    topology::Topology,
+    topology::{Topology, failed_copies::stuck_copy},
     volume_layout::{Layouts, VolumeStatus},
 };
 
@@ -30,6 +33,9 @@ pub struct VolumeView {
     /// Whether a replica is due to move, while the volume keeps its own state.
     #[serde(skip)]
     pub has_pending_move: bool,
+    /// The server that a move or a repair copies the volume to, once this master knows it.
+    #[serde(skip)]
+    pub copy_target: Option<String>,
     /// The CSS class that sets the colour of the volume's state.
     #[serde(skip)]
     pub css_class: &'static str,
@@ -61,6 +67,11 @@ impl VolumeView {
     /// The volume's state for display, with spaces instead of underscores.
     pub fn state_words(&self) -> String {
         self.state.replace('_', " ")
+    }
+
+    /// The states under which the volume is counted and found: its own, and that of a pending move.
+    pub fn states(&self) -> impl Iterator<Item = &'static str> {
+        std::iter::once(self.state).chain(self.has_pending_move.then_some(moves::STATE_WORD))
     }
 
     /// The percentage of the file that is garbage.
@@ -114,11 +125,18 @@ pub fn volume_view(
     } else {
         status
     };
+    let target = copy_target(config, replicated, topology).map(|id| topology.name_of(id));
     let (state, reason, css_class) =
         if moves::is_paused_by_move(replicated, topology, config, status) {
-            (moves::STATE_WORD, moves::STATE_SENTENCE.to_owned(), "working")
+            let destination = target.as_ref().map(|name| format!(" to {name}")).unwrap_or_default();
+            (moves::STATE_WORD, format!("{}{destination}", moves::STATE_SENTENCE), "working")
         } else {
-            (status.word(), reason_in_words(effect, config, topology), css::of_volume(effect))
+            let sentence = if effect == VolumeStatus::MissingCopies {
+                repair_in_words(config, replicated, topology)
+            } else {
+                effect.sentence().to_owned()
+            };
+            (status.word(), with_cause(sentence, config, topology), css::of_volume(effect))
         };
     let report = topology.last_report_of(config);
     VolumeView {
@@ -133,6 +151,7 @@ pub fn volume_view(
         state,
         reason,
         has_pending_move: state != moves::STATE_WORD && has_leaving_member(replicated, config),
+        copy_target: target,
         css_class,
         copies: topology.reports_of(config).count(),
         wanted_copies: match config.coding {
@@ -150,12 +169,44 @@ pub fn volume_view(
     }
 }
 
+/// The server that gets a copy of the volume. Only the leader knows that of a drain's staged copy.
+fn copy_target(
+    config: &VolumeConfig,
+    replicated: &ClusterState,
+    topology: &Topology,
+) -> Option<ServerId> {
+    if let VolumeState::Repairing { target } = config.state {
+        return Some(target);
+    }
+    let planned = replicated.moves.get(&config.id).map(|moved| moved.to);
+    topology.staged.targets.get(&config.id).copied().or(planned)
+}
+
+/// Says how far the repair of an under-replicated volume is. Only a volume that no running server
+/// could take gets the advice to add one.
+fn repair_in_words(
+    config: &VolumeConfig,
+    replicated: &ClusterState,
+    topology: &Topology,
+) -> String {
+    if let Some(cause) = stuck_copy(topology, config) {
+        return format!("is under-replicated, and {cause}");
+    }
+    if let VolumeState::Repairing { target } = config.state {
+        return format!("is under-replicated, and is being copied to {}", topology.name_of(target));
+    }
+    let could_take = |id: ServerId| !config.has_member(id) && !replicated.leaving.contains(&id);
+    if topology.alive().any(|server| could_take(server.id)) {
+        return "is under-replicated, and waits for its repair".to_owned();
+    }
+    VolumeStatus::MissingCopies.sentence().to_owned()
+}
+
 /// The message for a volume's status, followed by the cause that a member reports.
-fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
-    let sentence = status.sentence();
+fn with_cause(sentence: String, config: &VolumeConfig, topology: &Topology) -> String {
     match disks::reason_of(config, topology) {
         Some(reason) => format!("{sentence}; {reason}"),
-        None => sentence.to_owned(),
+        None => sentence,
     }
 }
 
