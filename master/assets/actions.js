@@ -124,12 +124,19 @@ function reset(target) {
   show('input');
 }
 
+/// Tells the page's own script that an action has had its effect, now or earlier.
+function announceDone(action, { state, message }) {
+  if (state === 'done') document.dispatchEvent(new CustomEvent('action-done', { detail: { action, message } }));
+}
+
 async function preview() {
   const mine = attempt = { target: attempt.target, action: chosenAction(attempt.target) };
   show('waiting', 'Preparing the preview…');
   try {
     mine.preview = await send({ step: 'preview', action: mine.action });
-    if (attempt === mine) show(mine.preview.state === 'done' ? 'needless' : 'preview', mine.preview.message);
+    if (attempt !== mine) return;
+    show(mine.preview.state === 'done' ? 'needless' : 'preview', mine.preview.message);
+    announceDone(mine.action, mine.preview);
   } catch (error) {
     if (attempt === mine) show('refused', error.message);
   }
@@ -150,7 +157,7 @@ async function start() {
     const { ticket } = outcome;
     while (attempt === mine) {
       showProgress(outcome);
-      if (outcome.state === 'done') document.dispatchEvent(new CustomEvent('action-done', { detail: outcome.message }));
+      announceDone(action, outcome);
       if (outcome.state !== 'running') return;
       await new Promise(resolve => setTimeout(resolve, POLL_MS));
       if (attempt !== mine) return;

@@ -45,7 +45,6 @@ SHOWN_FIELDS = """
 const fields = [...document.querySelectorAll('#action input:not([type=radio])')];
 return fields.filter(field => field.checkVisibility()).map(field => field.name);
 """
-UNKNOWN_VOLUME = "999"
 FILTER = "return getComputedStyle(document.querySelector('main')).filter"
 FORGERY = """
 const [url, body, token] = arguments;
@@ -206,7 +205,8 @@ def server_actions(operator: Operator, cluster: Cluster, master: str) -> None:
     cluster.wait_until("the server is forgotten", lambda: leaving.address not in plans(master))
     operator.visit("/ui")
     operator.press("Balance the volume servers")
-    operator.confirm("", "are balanced")
+    operator.expect("needless", "are balanced")
+    operator.close()
     operator.visit("/ui/servers")
     operator.press(f"Maintenance of {other.address}")
     operator.expect("preview", "For 10 min")
@@ -226,11 +226,13 @@ def volume_actions(operator: Operator, volume: str) -> None:
     operator.picture("collections")
     operator.visit("/ui/volumes")
     sort_by_keyboard(operator)
+    filtered = "document.querySelector('#volumes h2 a').click(); return document.querySelector('[name=q]').value"
+    require(operator.browser.run(filtered).startswith("state="), "a link to a state fills the filter")
     operator.press("Scrub all volumes")
-    operator.confirm("will be read", " 0 corrupt")
+    operator.confirm("will be read", "no errors")
     operator.visit(f"/ui/volumes/{volume}")
     operator.press(f"Vacuum volume {volume}")
-    operator.confirm("will reclaim", "2 replicas compacted")
+    operator.confirm("will reclaim", "(2 replicas) compacted")
     operator.await_text("#numbers", "of garbage, 0 %")
     operator.press(f"Vacuum volume {volume}")
     operator.expect("needless", "No volume that can be compacted")
@@ -246,17 +248,19 @@ def volume_actions(operator: Operator, volume: str) -> None:
     operator.visit("/ui/events")
 
 
-def unknown_volume(operator: Operator) -> None:
-    operator.browser.open(f"{operator.origin}/ui/volumes/{UNKNOWN_VOLUME}")
-    require(operator.text("h1") == "Cannot show this volume", "an unknown volume gets a page")
-    require(UNKNOWN_VOLUME in operator.text("main") and "`" not in operator.text("main"), "that page names the volume")
-    operator.examine("an unknown volume")
+def deleted_volume(operator: Operator, master: str) -> None:
+    volume = get_json(master, "/dir/assign?collection=deleted")["fid"].split(",")[0]
+    operator.browser.open(f"{operator.origin}/ui/volumes/{volume}")
+    request(master, "POST", "/col/delete?collection=deleted", b"", {"Authorization": f"Bearer {TOKEN}"})
+    operator.await_text("h1", "Cannot show this volume")
+    require(volume in operator.text("main") and "`" not in operator.text("main"), "that page names the volume")
+    operator.examine("a deleted volume")
 
 
 def events_on_every_master(operator: Operator, cluster: Cluster) -> None:
     for master in cluster.masters:
         operator.browser.open(f"http://{master.address}/ui/events")
-        operator.await_text("main", "an administrator confirmed: balance")
+        operator.await_text("main", "an administrator confirmed: maintenance")
 
 
 def lost_master(operator: Operator, cluster: Cluster) -> None:
@@ -330,12 +334,12 @@ def actions(scheme: str, pictures: Path | None) -> None:
         for fid, data in (moved, coded):
             holder = get_json(master, f"/dir/lookup?volumeId={fid}")["locations"][0]["url"]
             require(request(holder, "GET", f"/{fid}")[2] == data, f"{fid} is intact")
-        unknown_volume(operator)
+        deleted_volume(operator, master)
         other_pages_under_path(operator, master, other)
         risk_on_every_tab(operator, cluster)
         accepted_loss(operator, cluster, master)
         # The browser logs each refused request.
-        refused = re.compile(rf"/ui/(actions|volumes/{UNKNOWN_VOLUME})[ ']")
+        refused = re.compile(r"/ui/(actions|volumes/\d+)[ ']")
         errors = [line for line in operator.browser.hear()[0] if not refused.search(line)]
         require(not errors, f"no script errors: {errors}")
         events_on_every_master(operator, cluster)

@@ -2,7 +2,7 @@
 
     scripts/check files-page [--flow NAME]... [--look light|dark|phone]... [--pictures DIR]
 
-    files       upload with progress, reload, find, preview and delete; over TLS in dark
+    files       upload with progress, reload, find, preview, delete and undo; over TLS in dark
     one-origin  behind a proxy that gives master and volume server one origin, stored HTML and SVG never run
     proxy-path  with the pages under a path, and downloads at a location that refuses deletes
     other-site  a page of another origin shows a picture and then fetches it, and UTF-8 text is readable
@@ -47,7 +47,7 @@ ACTIVE = {
 }
 LISTED = """
 const rows = [...document.querySelectorAll('#uploaded li:not([hidden])')];
-return Object.fromEntries(rows.map(row => [row.firstChild.textContent, row.querySelector('.file-url').href]));
+return Object.fromEntries(rows.map(row => [row.firstChild.textContent, row.querySelector('.file-url')?.href]));
 """
 NOTES = "Žluťoučký kůň, 文件"
 MANY_FILES, CONTENT = 300, bytes(10_000)
@@ -128,11 +128,14 @@ class Visitor:
 
     def delete(self, is_confirmed: bool = True) -> None:
         self.browser.wait("Delete is offered", "return !document.querySelector('#delete').hidden")
-        self.browser.click("#delete")
-        self.browser.wait("a preview", "return document.getElementById('action').dataset.stage === 'preview'")
-        self.browser.click("#action-next" if is_confirmed else "#action-close")
+        self.act("#delete", is_confirmed)
         if is_confirmed:
             self.await_text("#file-status", "is deleted")
+
+    def act(self, button: str, is_confirmed: bool = True) -> None:
+        self.browser.click(button)
+        self.browser.wait("a preview", "return document.getElementById('action').dataset.stage === 'preview'")
+        self.browser.click("#action-next" if is_confirmed else "#action-close")
 
     def limit_uploads(self, bytes_per_s: int) -> None:
         conditions: dict[str, Any] = {"offline": False, "latency": 0, "downloadThroughput": -1}
@@ -205,13 +208,20 @@ def files(visitor: Visitor, looks: list[str]) -> None:
             visitor.find(origin, urls["sunset.png"], "sunset.png")
             visitor.delete()
             visitor.examine("deleted")
-            browser.click(".back a")
-            require("sunset.png" not in visitor.listed(3), "a deleted file leaves the list")
-            browser.type("#lookup input", urls["sunset.png"] + "\n")
+            visitor.act("#undo")
+            visitor.await_picture()
+            visitor.delete()
+            visitor.find(origin, urls["sunset.png"], ",")
             visitor.await_text("#problem", "no file has this fid")
             visitor.examine("missing")
+            browser.click(".back a")
+            require(not visitor.listed(4)["sunset.png"], "a deleted file keeps its row, without its URL")
+            visitor.examine("undo")
+            visitor.act("#uploaded [data-action]")
+            visitor.await_text("#list-status", "is restored")
+            require(visitor.listed(4) == urls, "Undo brings the URL back")
             visitor.leave()
-        say(f"{look}: 4 files uploaded and 2 refused; reloaded, found, previewed and deleted")
+        say(f"{look}: 4 files uploaded and 2 refused; reloaded, found, previewed, deleted and undeleted")
 
 
 @contextlib.contextmanager

@@ -13,7 +13,7 @@ pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("cli/roles", &["backup", "master", "catalog/postgres"]),
     ("backup", &["volume", "s3", "client"]),
     ("client", &["shared"]),
-    ("master", &["master/core"]),
+    ("master", &["master/core", "client"]),
     ("master/core", &["master/raft", "image"]),
     ("master/raft", &["catalog"]),
     ("s3", &["s3/gateway"]),
@@ -66,7 +66,7 @@ mod tests {
                    dulse-shared.workspace = true
                    dulse-master-core.workspace = true
                    [dev-dependencies]
-                   dulse-client.workspace = true";
+                   dulse-volume.workspace = true";
         let found = |dir| wrong_dependencies(dir, &bad.parse().unwrap()).len();
         assert_eq!(["cli/roles", "master", "master/raft", "shared/codec"].map(found), [0, 1, 2, 3]);
     }

@@ -7,5 +7,6 @@ pub mod copies_work;
 pub mod inventory;
 pub(crate) mod json_lines;
 pub mod masters_work;
+pub mod trash;
 pub mod volume_work;
 mod volumes;

@@ -129,10 +129,19 @@ impl Client {
         authorities: Option<&Authorities>,
     ) -> Result<Self, ClientError> {
         let http = PeerClient::for_public_ports(authorities);
+        Self::with_connections(masters, http, PeerClient::new(identity))
+    }
+
+    /// Like [`Self::new`], for a server that has its clients of public and cluster ports already.
+    pub fn with_connections<T: AsRef<str>>(
+        masters: &[T],
+        http: PeerClient,
+        peers: PeerClient,
+    ) -> Result<Self, ClientError> {
         let inner = Inner {
             masters: Masters::new(http.clone(), masters)?,
             http,
-            peers: PeerClient::new(identity),
+            peers,
             leader: Mutex::default(),
             locations: Mutex::default(),
             leftovers: Mutex::default(),

@@ -1,8 +1,8 @@
 // The Files page: the uploads of this browser, and one field that finds them by name or opens any fid.
 
-import { $, count, dateOf, element, say } from './dom.js';
+import { $, badge, count, dateOf, element, say } from './dom.js';
 import { copiesLink } from './fid-copy.js';
-import { forget, remember, remembered } from './fid-memory.js';
+import { forgetAll, markDeleted, remember, remembered } from './fid-memory.js';
 import { acceptUploads } from './fid-upload.js';
 
 /// A guess. The master decides.
@@ -12,12 +12,22 @@ const list = $('uploaded').querySelector('ul');
 const field = $('lookup').elements.fid;
 const matches = () => [...list.children].filter(row => !row.hidden);
 
-function rowOf({ fid, fileUrl, name, size, at }) {
+/// It opens the dialog of actions.js.
+function undoButton(fid, name) {
+  const button = element('button', { type: 'button', title: `Undelete ${name}` }, 'Undo');
+  Object.assign(button.dataset, { action: 'undelete', fid });
+  if ('isOwner' in $('fids').dataset) button.dataset.isOwner = '';
+  return button;
+}
+
+function rowOf({ fid, fileUrl, name, size, at, isDeleted }) {
   const link = element('a', { className: 'file-url', href: `//${fileUrl}`, rel: 'noreferrer' }, fileUrl);
+  const button = isDeleted ? undoButton(fid, name) : copiesLink(element('button', { type: 'button' }, 'Copy URL'), link);
+  const detail = isDeleted ? badge('Deleted', 'warn') : link;
   const row = element('li', {},
     element('a', { className: 'file-name', href: `fids?${new URLSearchParams({ fid })}` }, element('bdi', {}, name)),
-    element('span', { className: 'file-detail' }, link, element('span', { className: 'faint' }, `${bytes(size)} · ${dateOf(at)}`)),
-    element('span', { className: 'buttons' }, copiesLink(element('button', { type: 'button' }, 'Copy URL'), link)));
+    element('span', { className: 'file-detail' }, detail, element('span', { className: 'faint' }, `${bytes(size)} · ${dateOf(at)}`)),
+    element('span', { className: 'buttons' }, button));
   row.dataset.text = `${name} ${link.href}`.toLowerCase();
   return row;
 }
@@ -52,7 +62,7 @@ $('lookup').addEventListener('submit', event => {
 
 $('clear').addEventListener('click', () => {
   if (!confirm('Clear this list? The files stay stored, but cannot be found without their fids.')) return;
-  forget(() => true);
+  forgetAll();
   showRemembered();
 });
 
@@ -61,6 +71,13 @@ acceptUploads(upload => {
   field.value = '';
   filter();
   if (!remember(upload)) say($('list-status'), 'This browser cannot remember the list: copy the URLs now.', 'bad');
+});
+
+document.addEventListener('action-done', ({ detail: { action, message } }) => {
+  markDeleted(action.fid, false);
+  showRemembered();
+  say($('list-status'), message, 'good');
+  $('action').close();
 });
 
 // Another tab, or the page of a file that the user comes back from, may have changed the list.

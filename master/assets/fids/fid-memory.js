@@ -38,8 +38,17 @@ export function remember(upload) {
   }
 }
 
-export function forget(isMeant) {
+/// A deleted file stays in the list, so that its delete can be undone.
+export function markDeleted(fid, isDeleted) {
+  const [key, upload] = stored().find(([, upload]) => isOfThisCluster(upload) && upload.fid === fid) ?? [];
+  if (!upload || Boolean(upload.isDeleted) === isDeleted) return;
+  try {
+    localStorage.setItem(key, JSON.stringify({ ...upload, isDeleted }));
+  } catch { /* With a full storage, the file's own page still says that it is deleted. */ }
+}
+
+export function forgetAll() {
   for (const [key, upload] of stored()) {
-    if (isOfThisCluster(upload) && isMeant(upload)) localStorage.removeItem(key);
+    if (isOfThisCluster(upload)) localStorage.removeItem(key);
   }
 }

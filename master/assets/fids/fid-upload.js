@@ -40,7 +40,7 @@ function submit(file, signal, onProgress) {
 /// Quotes a URL for a shell, unless it is plain.
 const asShellWord = url => (/^[\w+.,:/@=-]+$/.test(url) ? url : `'${url.replaceAll("'", '%27')}'`);
 
-const notUploaded = message => `Not uploaded: ${withSpacedSizes(message)}.`;
+const notUploaded = message => `Not uploaded: ${withQuotes(withSpacedSizes(message))}.`;
 const failure = (name, message) => failureRow(name, notUploaded(message));
 
 function enqueue(file, onStored, failures) {

@@ -1,13 +1,12 @@
-// The page of one file: its preview, straight from its volume server, and the outcome of its deletion.
+// The page of one file: its preview, straight from its volume server, and the outcome of its delete or undelete.
 
 import { $, dateOf, say } from './dom.js';
 import { copiesLink } from './fid-copy.js';
-import { forget } from './fid-memory.js';
+import { markDeleted } from './fid-memory.js';
 import { showText, watchMedia } from './preview.js';
 
 const { fid, isMissing } = $('fids').dataset;
 const link = $('file-url');
-const forgetThis = () => forget(upload => upload.fid === fid);
 
 async function send(url) {
   try {
@@ -27,27 +26,34 @@ async function previewText(place, status) {
     if (!response.ok) throw errorOf(response, await bodyOf(response));
     say(status, await showText(place, response));
   } catch (error) {
-    say(status, `No preview: ${error.message}.`, 'bad');
+    say(status, `No preview: ${withQuotes(error.message)}.`, 'bad');
   }
 }
 
-/// The dialog of actions.js has deleted the file.
-function showDeletion({ detail: message }) {
-  forgetThis();
+function offerUndo() {
+  markDeleted(fid, true);
+  $('undo').hidden = false;
+}
+
+/// The dialog of actions.js has deleted the file, or brought it back.
+function showOutcome({ detail: { action, message } }) {
+  if (action.do === 'undelete') return location.reload();
+  offerUndo();
   $('file').remove();
   $('file-actions').remove();
   say($('file-status'), message, 'good');
   $('action').close();
 }
 
-if (isMissing !== undefined) forgetThis();
+document.addEventListener('action-done', showOutcome);
+if (isMissing !== undefined) offerUndo();
 if (link) {
+  markDeleted(fid, false);
   const status = $('preview').querySelector('.status');
   const text = $('preview').querySelector('pre'), media = $('preview').querySelector('img, video, audio');
   if (text) previewText(text, status);
   if (media) watchMedia(media, status);
   if ($('modified')) $('modified').textContent = dateOf($('modified').textContent);
   $('delete').hidden = false;
-  document.addEventListener('action-done', showDeletion);
   copiesLink($('copy'), link).hidden = false;
 }

@@ -32,6 +32,10 @@ use dulse_shared::{
 
 use super::response::completed;
 
+/// The result of a balance that has nothing to move.
+pub(super) const BALANCED: &str =
+    "the volume servers are balanced: no move would help, or their usage is within 5 %";
+
 /// Starts to move one replica, unless that move is under way or done.
 pub(crate) async fn move_replica(
     cluster: &Cluster,
@@ -329,10 +333,8 @@ async fn balance_round(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChan
         });
     }
     if planned.is_empty() {
-        let balanced =
-            "the volume servers are balanced: no move would help, or their usage is within 5 %";
         return Ok(
-            balance_shards(cluster, is_dry_run).unwrap_or_else(|| completed(balanced.to_owned()))
+            balance_shards(cluster, is_dry_run).unwrap_or_else(|| completed(BALANCED.to_owned()))
         );
     }
     let names = cluster.read(|_, topology| {

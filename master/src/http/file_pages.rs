@@ -2,7 +2,7 @@
 //!
 //! These pages show only what any web page can see with the fid API. The master reads a file's
 //! headers from a public port without a token, and never reads its data. The browser previews the
-//! file at its `fileUrl`. A delete is an administrator's action.
+//! file at its `fileUrl`. A delete and an undelete are an administrator's actions.
 
 use std::time::Duration;
 
@@ -53,6 +53,8 @@ enum Access {
 struct UploadPage {
     frame: PageFrame,
     access: Access,
+    /// Whether an undelete needs no sign-in.
+    is_owner: bool,
     /// The cluster's id, because a browser may remember uploads to an earlier cluster at the same
     /// address.
     cluster: String,
@@ -64,7 +66,7 @@ struct UploadPage {
 #[template(path = "fid.html")]
 struct FilePage {
     frame: PageFrame,
-    /// Whether a delete needs no sign-in.
+    /// Whether a delete or an undelete needs no sign-in.
     is_owner: bool,
     cluster: String,
     /// The requested fid, or the text as entered if it is not a valid fid.
@@ -112,6 +114,7 @@ pub(super) async fn files(State(state): State<HttpState>, params: Params, reques
     let frame = frame("Files", &request.uri);
     let access = Access::of(&state);
     let cluster = state.cluster.cluster_id().map(|id| id.to_string()).unwrap_or_default();
+    let is_owner = state.cluster.access.trusted_clients().is_owners_browser(&request);
     let asked = params.value("fid");
     let (html, status) = if let Some(asked) = asked.filter(|_| access.may_read()) {
         let fid = fid_in(asked);
@@ -126,14 +129,13 @@ pub(super) async fn files(State(state): State<HttpState>, params: Params, reques
         let detail = fid.and_then(|fid| detail_of(&state, fid.volume).ok());
         let fid = fid.map_or_else(|| asked.to_owned(), |fid| fid.to_string());
         let max_image_bytes = MAX_IMAGE_BYTES;
-        let is_owner = state.cluster.access.trusted_clients().is_owners_browser(&request);
         (FilePage { frame, is_owner, cluster, fid, file, detail, max_image_bytes }.render(), status)
     } else {
         let submit_url = state.relay.http.url(&own_address(&state, headers), "/submit");
         let submit_url = ShellCommand::only_arg(submit_url);
         let max_bytes = state.max_needle_bytes;
         let status = if asked.is_some() { Code::Forbidden.status() } else { 200 };
-        (UploadPage { frame, access, cluster, max_bytes, submit_url }.render(), status)
+        (UploadPage { frame, access, is_owner, cluster, max_bytes, submit_url }.render(), status)
     };
     let mut response = page(html)?;
     *response.status_mut() =

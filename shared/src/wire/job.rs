@@ -1,8 +1,13 @@
 //! The status of a volume server's background jobs.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use crate::id::{Collection, VolumeId};
+use crate::{
+    id::{Collection, VolumeId},
+    plural::counted,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -53,6 +58,16 @@ pub struct VolumeJob {
     pub total_bytes: u64,
     /// The number of jobs that have finished or failed since the server started.
     pub completed: u64,
+}
+
+/// Counts the volumes that jobs have covered, and their replicas if those are more.
+pub(super) fn covered<'a>(jobs: impl Iterator<Item = &'a VolumeJob>) -> String {
+    let replicas: Vec<VolumeId> = jobs.map(|job| job.volume).collect();
+    let volumes = BTreeSet::from_iter(&replicas).len();
+    if volumes == replicas.len() {
+        return counted(volumes, "volume");
+    }
+    format!("{} ({})", counted(volumes, "volume"), counted(replicas.len(), "replica"))
 }
 
 /// The response to a request that starts or polls jobs.

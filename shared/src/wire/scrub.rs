@@ -2,8 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{JobReport, VolumeJob};
-use crate::id::{NeedleKey, VolumeId};
+use super::{JobReport, VolumeJob, job::covered};
+use crate::{
+    id::{NeedleKey, VolumeId},
+    plural::counted,
+    size::ByteSize,
+};
 
 /// `POST /admin/scrub`: verifies volumes on disk, with priority over routine work. Returns a [`ScrubReport`]
 /// for them. If a scrub of a volume is already queued or running, no second one is started.
@@ -33,6 +37,28 @@ pub struct VolumeScrub {
     /// Whether the scrub has just ended, and other replicas may still repair its findings.
     #[serde(default)]
     pub is_repairing: bool,
+}
+
+impl VolumeScrub {
+    pub const fn corrupt_records(&self) -> u64 {
+        (self.findings.len() as u64).saturating_add(self.more_findings)
+    }
+
+    /// The totals of completed scrubs, as the command and the pages state them.
+    pub fn summary<'a>(completed: impl IntoIterator<Item = &'a Self>) -> String {
+        let completed = Vec::from_iter(completed);
+        let sum = |figure: fn(&Self) -> u64| completed.iter().copied().map(figure).sum::<u64>();
+        let volumes = covered(completed.iter().map(|scrub| &scrub.job));
+        let read = ByteSize(sum(|scrub| scrub.job.total_bytes));
+        let verdict = match (sum(Self::corrupt_records), sum(|scrub| scrub.repaired)) {
+            (0, _) => "no errors".to_owned(),
+            (corrupt, 0) => counted(corrupt, "corrupt record"),
+            (corrupt, repaired) => {
+                format!("{}, {repaired} repaired", counted(corrupt, "corrupt record"))
+            }
+        };
+        format!("{volumes}, {read} read: {verdict}")
+    }
 }
 
 /// A corrupt region of a volume file.

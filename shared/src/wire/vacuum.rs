@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{JobReport, VolumeJob};
-use crate::id::VolumeId;
+use super::{JobReport, VolumeJob, job::covered};
+use crate::{id::VolumeId, size::ByteSize};
 
 /// `POST /admin/vacuum`: compacts volumes, with priority over routine work. Returns a
 /// [`VacuumReport`] for those that qualify: writable, and with more garbage than the threshold.
@@ -24,6 +24,22 @@ pub struct VolumeVacuum {
     #[serde(flatten)]
     pub job: VolumeJob,
     pub last: Option<VacuumOutcome>,
+}
+
+impl VolumeVacuum {
+    /// The totals of completed vacuums, as the command and the pages state them.
+    pub fn summary<'a>(completed: impl IntoIterator<Item = &'a Self>) -> String {
+        let mut compacted = Vec::new();
+        let mut reclaimed_bytes = 0;
+        for Self { job, last } in completed {
+            if let Some(VacuumOutcome { before_bytes, after_bytes, error: None, .. }) = last {
+                compacted.push(job);
+                reclaimed_bytes += before_bytes.saturating_sub(*after_bytes);
+            }
+        }
+        let volumes = covered(compacted.into_iter());
+        format!("{volumes} compacted, {} reclaimed", ByteSize(reclaimed_bytes))
+    }
 }
 
 /// The result of a vacuum.

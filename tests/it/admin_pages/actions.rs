@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::operator::{
-    LIMIT, TOKEN, address, await_preview, command, complete, fetch, post_with_token, step,
+    LIMIT, TOKEN, address, await_preview, command, complete, fetch, post, post_with_token, step,
     token_file, upload,
 };
 use crate::{
@@ -94,12 +94,12 @@ fn scenario_a_volume_is_vacuumed_scrubbed_and_encoded() {
     let vacuum = |threshold| json!({"do": "vacuum", "garbage_threshold": threshold});
     await_preview(&master, &vacuum(0.1), &format!("Compacting volume {volume} "));
     await_preview(&master, &vacuum(0.9), "No volume");
-    assert!(complete(&master, &vacuum(0.9), "done").starts_with("0 replicas compacted"));
-    assert!(complete(&master, &vacuum(0.1), "done").starts_with("1 replica compacted"));
+    assert!(complete(&master, &vacuum(0.9), "done").starts_with("0 volumes compacted"));
+    assert!(complete(&master, &vacuum(0.1), "done").starts_with("1 volume compacted"));
 
     let scrub = json!({"do": "scrub", "volume": volume});
     await_preview(&master, &scrub, "1 replica on 1 server");
-    assert!(complete(&master, &scrub, "done").starts_with("1 replica scrubbed"));
+    assert!(complete(&master, &scrub, "done").ends_with("no errors"));
 
     let encode = json!({"do": "encode", "volume": volume, "code": "2+1"});
     await_preview(&master, &encode, "one parity shard");
@@ -110,6 +110,48 @@ fn scenario_a_volume_is_vacuumed_scrubbed_and_encoded() {
         (page.matches(">intact<").count() == 3).then_some(())
     });
     assert_eq!(get(&needle.url).body, body(2, 20_000));
+}
+
+#[test]
+fn a_vacuum_says_that_the_trash_keeps_the_deleted_files() {
+    let (master, _servers) = cluster(1);
+    let (needle, _) = upload(&master, "", 20_000);
+    complete(&master, &json!({"do": "delete", "fid": needle.fid}), "done");
+    let vacuum = json!({"do": "vacuum", "garbage_threshold": 0.1});
+    await_preview(&master, &vacuum, "The trash keeps deleted files for up to 3 days");
+    let result = complete(&master, &vacuum, "done");
+    assert!(result.starts_with("1 volume compacted"), "{result}");
+    assert!(result.contains("the trash keeps"), "{result}");
+}
+
+#[test]
+fn a_deleted_file_is_undeleted_once() {
+    let (master, _servers) = cluster(1);
+    let (needle, volume) = upload(&master, "", 1_000);
+    let [delete, undelete] =
+        ["delete", "undelete"].map(|verb| json!({"do": verb, "fid": needle.fid}));
+    await_preview(&master, &delete, "`dulse undelete`");
+    complete(&master, &delete, "done");
+    await_preview(&master, &undelete, "will be restored");
+    assert_eq!(get(&needle.url).status, 404);
+    assert_eq!(post(&master, &[], &json!({"step": "start", "action": undelete})).status, 403);
+    assert_eq!(complete(&master, &undelete, "done"), "The file is restored.");
+    assert_eq!(get(&needle.url).body, body(1, 1_000));
+    assert_eq!(step(&master, "preview", &undelete).json()["state"], "done");
+
+    let unknown = json!({"do": "undelete", "fid": format!("{volume},7777637037d6")});
+    assert!(step(&master, "start", &unknown).error(409, "conflict").contains("no deleted version"));
+}
+
+#[test]
+fn a_preview_promises_no_repair_without_a_replica_and_no_confirmation_without_work() {
+    let (master, servers) = cluster(1);
+    upload(&master, "", 100);
+    await_preview(&master, &json!({"do": "scrub"}), "no other replica can repair them");
+    let cancel = json!({"do": "cancel_drain", "server": address(&servers[0])});
+    for action in [json!({"do": "balance"}), cancel] {
+        assert_eq!(step(&master, "preview", &action).json()["state"], "done", "{action}");
+    }
 }
 
 #[test]

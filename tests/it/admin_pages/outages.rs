@@ -35,7 +35,11 @@ fn a_scrub_whose_findings_are_repaired_succeeds_and_leaves_an_event() {
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.write_all_at(b"corrupt!", 10_000).unwrap();
     file.sync_all().unwrap();
-    assert!(complete(&master, &json!({"do": "scrub"}), "done").contains("1 corrupt, 1 repaired"));
+    let scrub = json!({"do": "scrub"});
+    await_preview(&master, &scrub, "repaired from other replicas");
+    let result = complete(&master, &scrub, "done");
+    assert!(result.starts_with("1 volume (2 replicas), "), "{result}");
+    assert!(result.ends_with("1 corrupt record, 1 repaired"), "{result}");
     await_page(&master, "/ui/events", "repaired 1 corrupt needle");
 }
 
@@ -113,9 +117,51 @@ fn scenario_a_volume_shows_its_move_while_it_is_copied() {
     let start = || master.volume_server().flag("--repair-rate=100KB").start();
     let servers = [start(), start()];
     upload(&master, "", 8 << 20);
-    let _third = start();
+    let third = start();
     let drain = json!({"do": "drain", "server": address(&servers[0])});
     await_preview(&master, &drain, "will move");
     step(&master, "start", &drain);
-    await_page(&master, "/ui/volumes", "writable</b> <b class=\"working\">moving</b>");
+    let row =
+        format!("writable</b> <b class=\"working\">moving</b> <small>to {}<", address(&third));
+    let page = await_page(&master, "/ui/volumes?q=state=moving", &row);
+    assert!(page.contains(" moving</a>"), "{page}");
+}
+
+#[test]
+fn a_volume_advises_another_server_only_until_it_is_being_copied() {
+    let (master, _) = cluster(0, &["--repair-delay=1s"]);
+    let start = || master.volume_server().flag("--repair-rate=100KB").start();
+    let mut servers = [start(), start()];
+    let path = format!("/ui/volumes/{}", upload(&master, "", 8 << 20).1);
+    lose(&master, &mut servers[0]);
+    await_page(&master, &path, "add a volume server");
+    let third = start();
+    await_page(&master, &path, &format!("is being copied to {}", address(&third)));
+}
+
+#[test]
+fn the_pages_of_a_lost_volume_show_commands_as_code() {
+    let (master, _) = cluster(0, &[]);
+    let mut server = master.volume_server().start();
+    let (needle, volume) = upload(&master, "replication=000", 100);
+    lose(&master, &mut server);
+    await_page(&master, "/ui/volumes", "<code>dulse volume restore ID");
+    let file = format!("/ui/fids?fid={}", needle.fid);
+    for path in ["/ui", "/ui/events", "/ui/volumes", &format!("/ui/volumes/{volume}"), &file] {
+        let page = fetch(&master, path).text();
+        assert!(!page.contains('`'), "{path}: {page}");
+    }
+}
+
+#[test]
+fn a_restarted_master_does_not_list_an_old_repair_as_new() {
+    let (mut master, mut servers) = cluster(2, &[]);
+    upload(&master, "", 100);
+    lose(&master, &mut servers[0]);
+    await_page(&master, "/ui/events", "replica missing");
+    master.kill9();
+    master.restart();
+    await_page(&master, "/ui/volumes", "missing copies");
+    let page = await_page(&master, "/ui/events", "became the leader");
+    assert!(!page.contains("replica missing"), "{page}");
 }

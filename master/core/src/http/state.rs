@@ -81,7 +81,7 @@ impl HandlerContext {
     }
 
     /// Refuses all callers of the fid API but gateways under `--s3-only`.
-    pub(super) fn check_fid_api(&self, caller: Caller) -> Result<(), Problem> {
+    pub fn check_fid_api(&self, caller: Caller) -> Result<(), Problem> {
         if self.s3_only && caller != Caller::Gateway { Err(fid_api_closed()) } else { Ok(()) }
     }
 

@@ -5,11 +5,13 @@ use std::{
     time::Duration,
 };
 
+use dulse_client::admin::trash::trash_notice;
 use dulse_master_core::{
     cluster::Cluster, health::absences::absent_servers, topology::addresses::no_such_volume,
 };
 use dulse_master_raft::finding::named;
 use dulse_shared::{
+    duration::in_words,
     id::VolumeId,
     net::{
         peer::PeerClient,
@@ -43,7 +45,7 @@ pub(super) trait Job: DeserializeOwned + Send {
 
     fn job(&self) -> &VolumeJob;
     fn failure(&self) -> Option<String>;
-    fn summary(completed: &[Self]) -> String;
+    fn totals(completed: &[Self]) -> String;
 
     /// Whether the completed job's outcome may still change.
     fn is_settling(&self) -> bool {
@@ -63,27 +65,18 @@ impl Job for VolumeScrub {
 
     fn failure(&self) -> Option<String> {
         let reason = &self.findings.first()?.reason;
-        let left = corrupt_records(self).checked_sub(self.repaired).filter(|left| *left > 0)?;
+        let left = self.corrupt_records().checked_sub(self.repaired).filter(|left| *left > 0)?;
         let count = counted(left, "corrupt record");
         Some(format!("{count} ({reason}); `dulse volume scrub` lists what was not repaired"))
     }
 
-    fn summary(completed: &[Self]) -> String {
-        let read = ByteSize(completed.iter().map(|scrub| scrub.job.total_bytes).sum());
-        let corrupt: u64 = completed.iter().map(corrupt_records).sum();
-        let replicas = counted(completed.len(), "replica");
-        let summary = format!("{replicas} scrubbed, {read} read, {corrupt} corrupt");
-        let repaired: u64 = completed.iter().map(|scrub| scrub.repaired).sum();
-        if corrupt == 0 { summary } else { format!("{summary}, {repaired} repaired") }
+    fn totals(completed: &[Self]) -> String {
+        Self::summary(completed)
     }
 
     fn is_settling(&self) -> bool {
         self.is_repairing
     }
-}
-
-fn corrupt_records(scrub: &VolumeScrub) -> u64 {
-    scrub.findings.len() as u64 + scrub.more_findings
 }
 
 impl Job for VolumeVacuum {
@@ -100,13 +93,8 @@ impl Job for VolumeVacuum {
         self.last.as_ref()?.error.clone()
     }
 
-    fn summary(completed: &[Self]) -> String {
-        let outcomes = completed.iter().filter_map(|vacuum| vacuum.last.as_ref());
-        let compacted = outcomes.filter(|last| last.error.is_none());
-        let gains: Vec<u64> =
-            compacted.map(|last| last.before_bytes.saturating_sub(last.after_bytes)).collect();
-        let reclaimed = ByteSize(gains.iter().sum());
-        format!("{} compacted, {reclaimed} reclaimed", counted(gains.len(), "replica"))
+    fn totals(completed: &[Self]) -> String {
+        Self::summary(completed)
     }
 }
 
@@ -116,6 +104,8 @@ struct Targets {
     /// The live servers that hold the volumes, each with the address of its cluster port.
     servers: Vec<(ServerJobs, String)>,
     replicas: Vec<VolumeReport>,
+    /// The volumes that have neither a second reachable replica nor parity shards.
+    unrepairable: Vec<VolumeId>,
     skipped: Vec<String>,
 }
 
@@ -130,6 +120,9 @@ fn targets(cluster: &Cluster, volume: Option<VolumeId>) -> Result<Targets, Probl
         for config in state.configs().filter(|config| volume.is_none_or(|id| id == config.id)) {
             for server in absent_servers(state, topology, config) {
                 absent.entry(server).or_default().push(config.id);
+            }
+            if config.coding.is_none() && topology.reports_of(config).count() == 1 {
+                targets.unrepairable.push(config.id);
             }
             holders.extend(config.holders().map(|holder| holder.server));
             targets.replicas.extend(topology.reports_of(config).map(|(_, report)| report.clone()));
@@ -182,26 +175,49 @@ pub(super) fn preview_vacuum(
         return Ok(ActionOutcome::new(State::Done, with_lines(summary.to_owned(), &skipped)));
     }
     let ids: BTreeSet<VolumeId> = replicas.iter().map(|report| report.id).collect();
-    let summary = format!(
+    let mut summary = format!(
         "Compacting {} will reclaim about {}. Reads and writes continue.",
         named(ids.into_iter().collect()),
         ByteSize(replicas.iter().map(|report| report.garbage_bytes).sum())
     );
+    let kept_secs = cluster.access.keep_deleted().as_secs();
+    if kept_secs > 0 {
+        summary += &format!(
+            " The trash keeps deleted files for up to {}, and until then they count as used.",
+            in_words(kept_secs)
+        );
+    }
     Ok(ActionOutcome::new(State::Preview, with_lines(summary, &skipped)))
 }
 
+/// The preview is done if there is nothing to confirm.
 pub(super) fn preview_scrub(
     cluster: &Cluster,
     volume: Option<VolumeId>,
-) -> Result<String, Problem> {
-    let Targets { servers, replicas, skipped } = targets(cluster, volume)?;
+) -> Result<ActionOutcome, Problem> {
+    let Targets { servers, replicas, unrepairable, skipped } = targets(cluster, volume)?;
+    if replicas.is_empty() {
+        let summary = "No replica can be read.".to_owned();
+        return Ok(ActionOutcome::new(State::Done, with_lines(summary, &skipped)));
+    }
+    let repairs = match unrepairable.len() {
+        0 => "Corrupt needles are repaired from other replicas, or from parity shards.".to_owned(),
+        count if count == replicas.len() => {
+            "Corrupt needles are only reported, because no other replica can repair them."
+                .to_owned()
+        }
+        _ => format!(
+            "Corrupt needles are repaired, except in {}, where no other replica can repair them.",
+            named(unrepairable)
+        ),
+    };
     let summary = format!(
-        "{} on {} will be read and verified, about {}. Corrupt needles are repaired from other replicas.",
+        "{} on {} will be read and verified, about {}. {repairs}",
         counted(replicas.len(), "replica"),
         counted(servers.len(), "server"),
         ByteSize(replicas.iter().map(VolumeReport::logical_bytes).sum())
     );
-    Ok(with_lines(summary, &skipped))
+    Ok(ActionOutcome::new(State::Preview, with_lines(summary, &skipped)))
 }
 
 pub(super) async fn start<J: Job>(
@@ -271,13 +287,31 @@ pub(super) async fn progress<J: Job>(
             failures.push(format!("interrupted on {server}, try again: {volumes}"));
         }
     }
-    let summary = J::summary(&completed);
+    let summary = J::totals(&completed);
     if running > 0 {
         let summary = format!("{summary}; {running} remaining ({})", ByteSize(left));
         return Ok(ActionOutcome::running(with_lines(summary, &failures), left));
     }
     let state = if failures.is_empty() { State::Done } else { State::Failed };
     Ok(ActionOutcome::new(state, with_lines(summary, &failures)))
+}
+
+/// Like [`progress`]. The result also says what the trash keeps, as the command does.
+pub(super) async fn vacuum_progress(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    ticket: &Ticket,
+) -> Result<ActionOutcome, Problem> {
+    let mut outcome = progress::<VolumeVacuum>(cluster, peers, ticket).await?;
+    if matches!(outcome.state, State::Running) {
+        return Ok(outcome);
+    }
+    let servers: Vec<String> = cluster
+        .read(|_, topology| topology.alive().map(|server| server.cluster_url.clone()).collect());
+    if let Some(notice) = trash_notice(peers, &servers).await {
+        outcome.message = with_lines(outcome.message, &[notice]);
+    }
+    Ok(outcome)
 }
 
 /// Fetches a server's job reports. Returns none if the server has stopped or restarted since the

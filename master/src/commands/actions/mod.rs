@@ -4,6 +4,7 @@
 //! progress.
 
 mod encoding;
+mod files;
 mod jobs;
 mod request;
 mod steps;

@@ -62,13 +62,17 @@ pub(crate) enum Action {
     Delete {
         fid: Fid,
     },
+    /// Brings a deleted file back.
+    Undelete {
+        fid: Fid,
+    },
 }
 
 impl Action {
     /// Whether the action concerns the cluster. Otherwise it concerns a file, which any master can
     /// reach, and which the server's own user may change without signing in.
     pub(crate) fn concerns_cluster(&self) -> bool {
-        !matches!(self, Self::Delete { .. })
+        !matches!(self, Self::Delete { .. } | Self::Undelete { .. })
     }
 }
 
@@ -89,6 +93,7 @@ impl fmt::Display for Action {
             Self::Encode { volume, .. } => write!(f, "encode volume {volume}"),
             // Events are public, and a fid is as good as a link.
             Self::Delete { fid } => write!(f, "delete a file of volume {}", fid.volume),
+            Self::Undelete { fid } => write!(f, "undelete a file of volume {}", fid.volume),
         }
     }
 }

@@ -1,9 +1,7 @@
 //! Maps each step of an action to the code behind the command of the same name.
 
 use dulse_master_core::{
-    cluster::Cluster,
-    http::{fid_writes, state::HttpState},
-    topology::addresses::find_servers,
+    cluster::Cluster, http::state::HttpState, topology::addresses::find_servers,
 };
 use dulse_shared::{
     duration::in_words,
@@ -12,7 +10,7 @@ use dulse_shared::{
 };
 
 use super::{
-    encoding, jobs,
+    encoding, files, jobs,
     request::{Action, ActionOutcome, ActionRequest, State, Step, Ticket},
 };
 use crate::commands::{maintenance, moves, removal};
@@ -29,13 +27,16 @@ pub(crate) async fn perform(
     }
     let ActionRequest { step, action, accepted_loss, ticket } = request;
     match step {
-        Step::Preview => preview(cluster, action).await,
+        Step::Preview => preview(state, action).await,
         Step::Start => start(state, action, accepted_loss.as_deref()).await,
         Step::Progress => progress(cluster, peers, action, ticket.as_ref()).await,
     }
 }
 
-async fn preview(cluster: &Cluster, action: &Action) -> Result<ActionOutcome, Problem> {
+/// A preview is done if there is nothing to confirm.
+async fn preview(state: &HttpState, action: &Action) -> Result<ActionOutcome, Problem> {
+    let cluster = &*state.cluster;
+    let needless = |message| Ok(ActionOutcome::new(State::Done, message));
     let message = match action {
         Action::Drain { server } => removal::preview_drain(cluster, server)?,
         Action::CancelDrain { server } if is_draining(cluster, server)? => {
@@ -45,18 +46,26 @@ async fn preview(cluster: &Cluster, action: &Action) -> Result<ActionOutcome, Pr
                 "{server} will get new volumes again{when}. Replicas that have moved stay moved."
             )
         }
-        Action::CancelDrain { server } => format!("{server} is not being drained."),
+        Action::CancelDrain { server } => {
+            return needless(format!("{server} is not being drained."));
+        }
         Action::Maintenance { server, secs } => preview_maintenance(cluster, server, *secs)?,
         Action::Forget { server } => return preview_forget(cluster, server),
-        Action::Balance {} => moves::balance(cluster, true).await?.done,
+        Action::Balance {} => {
+            let plan = moves::balance(cluster, true).await?.done;
+            // A balance also releases the volumes of an earlier release for moves.
+            if plan == moves::BALANCED && !cluster.log.desired().has_inherited() {
+                return needless(plan);
+            }
+            plan
+        }
         Action::Vacuum { volume, garbage_threshold } => {
             return jobs::preview_vacuum(cluster, *volume, *garbage_threshold);
         }
-        Action::Scrub { volume } => jobs::preview_scrub(cluster, *volume)?,
+        Action::Scrub { volume } => return jobs::preview_scrub(cluster, *volume),
         Action::Encode { volume, code } => encoding::preview(cluster, *volume, *code)?,
-        Action::Delete { fid } => {
-            format!("The file {fid} will be deleted, and its links will stop working.")
-        }
+        Action::Delete { fid } => files::preview_delete(cluster, *fid),
+        Action::Undelete { fid } => return files::preview_undelete(state, *fid).await,
     };
     Ok(ActionOutcome::new(State::Preview, message))
 }
@@ -109,12 +118,8 @@ async fn start(
             jobs::start::<VolumeScrub>(cluster, peers, volume, &StartScrub { volume }).await?
         }
         Action::Encode { volume, code } => encoding::start(cluster, *volume, *code).await?,
-        Action::Delete { fid } => {
-            let existed = fid_writes::delete(state, *fid).await?;
-            let message =
-                if existed { "The file is deleted." } else { "The file was already deleted." };
-            ActionOutcome::new(State::Done, message.to_owned())
-        }
+        Action::Delete { fid } => files::delete(state, *fid).await?,
+        Action::Undelete { fid } => files::undelete(state, *fid).await?,
     })
 }
 
@@ -151,13 +156,14 @@ async fn progress(
             Ok(removal::drain_progress(cluster, peers, server).await?.into())
         }
         Action::Balance {} => Ok(moves::continue_balance(cluster).await?.into()),
-        Action::Vacuum { .. } => jobs::progress::<VolumeVacuum>(cluster, peers, ticket?).await,
+        Action::Vacuum { .. } => jobs::vacuum_progress(cluster, peers, ticket?).await,
         Action::Scrub { .. } => jobs::progress::<VolumeScrub>(cluster, peers, ticket?).await,
         Action::Encode { volume, .. } => Ok(encoding::progress(cluster, *volume, ticket?.code)),
         Action::CancelDrain { .. }
         | Action::Maintenance { .. }
         | Action::Forget { .. }
-        | Action::Delete { .. } => {
+        | Action::Delete { .. }
+        | Action::Undelete { .. } => {
             Err(invalid("this action has no progress: its start completes it"))
         }
     }

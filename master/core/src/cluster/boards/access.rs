@@ -46,6 +46,11 @@ impl AccessBoard {
         &self.settings().trusted_clients
     }
 
+    /// How long deleted files can be undeleted.
+    pub fn keep_deleted(&self) -> Duration {
+        self.settings().keep_deleted
+    }
+
     pub(crate) fn trusted_uploads_only(&self) -> bool {
         self.settings().protections.trusted_uploads_only
     }
