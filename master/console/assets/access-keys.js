@@ -2,7 +2,7 @@
 
 import { $, addRow, badge, button, dateOf, deleteButton, element, loadCard, onClick, onSubmit, say } from './dom.js';
 import { createKey, iam, listKeys } from './iam.js';
-import { endpoint } from './signing.js';
+import { endpoint, serverNow } from './signing.js';
 
 export function showKeys(card, user) {
   const form = card.querySelector('form');
@@ -20,7 +20,7 @@ export function showKeys(card, user) {
 }
 
 function stateOf({ isActive, expires }) {
-  if (expires && new Date(expires) <= new Date()) return badge('Expired', 'warn');
+  if (expires && Date.parse(expires) <= serverNow()) return badge('Expired', 'warn');
   return isActive ? badge('Active', 'good') : badge('Inactive');
 }
 

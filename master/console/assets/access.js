@@ -1,10 +1,11 @@
 // Who may access a bucket: its policy, Block Public Access and object ownership.
 
 import { removePublicGrants, showAcl } from './acl.js';
-import { addRow, badge, button, count, element, loadCard, onClick, onSubmit } from './dom.js';
+import { addRow, badge, button, count, element, loadCard, onClick, onSubmit, report } from './dom.js';
 import {
-  formatPolicy, parsePolicy, publicPrefixOf, statementsOf, tidyPrefix, withPublicPrefix, withoutPublicPrefix,
+  formatPolicy, parsePolicy, publicPrefixOf, statementsOf, withPublicPrefix, withoutPublicPrefix,
 } from './policies.js';
+import { describeCoverage, resolvePrefix } from './prefixes.js';
 import { call, send, unless } from './s3.js';
 import { link } from './signing.js';
 import { node, serialize, textOf } from './xml.js';
@@ -48,10 +49,25 @@ async function ignoresPublicPolicy(bucket) {
   return textOf(await unless('AccessDenied', readBlock(bucket)), 'RestrictPublicBuckets').toLowerCase() === 'true';
 }
 
+function publicPrefixesOf(policy, bucket) {
+  return statementsOf(policy).map(statement => publicPrefixOf(statement, bucket)).filter(prefix => prefix !== null);
+}
+
+/// Says what the stored policy still lets anyone download under a prefix, or returns nothing.
+async function stillPublicUnder(bucket, prefix) {
+  const policy = await readPolicy(bucket), others = publicPrefixesOf(policy, bucket);
+  const wider = others.find(other => prefix.startsWith(other));
+  const narrower = others.filter(other => other.startsWith(prefix));
+  if (wider !== undefined) return `Its objects stay public, because ${wider ? `${wider} is` : 'all objects are'} public.`;
+  if (narrower.length) return `The objects under ${narrower.join(', ')} stay public.`;
+  const isOpen = statement => statement.Effect === 'Allow' && JSON.stringify(statement.Principal).includes('"*"');
+  const hasCustom = statementsOf(policy).some(statement => isOpen(statement) && publicPrefixOf(statement, bucket) === null);
+  return hasCustom ? 'A custom statement for everyone may keep its objects public.' : '';
+}
+
 /// The URL at which anyone can download an object under a public prefix. Null for any other object.
 export async function publicUrlOf({ bucket, key }) {
-  const statements = statementsOf(await unless('AccessDenied', readPolicy(bucket)));
-  const prefixes = statements.map(statement => publicPrefixOf(statement, bucket)).filter(prefix => prefix !== null);
+  const prefixes = publicPrefixesOf(await unless('AccessDenied', readPolicy(bucket)), bucket);
   if (!prefixes.some(prefix => key.startsWith(prefix)) || await ignoresPublicPolicy(bucket)) return null;
   return link('GET', `${bucket}/${key}`).split('?')[0];
 }
@@ -105,6 +121,9 @@ class AccessCard {
       if (!confirm(`Stop public downloads of ${this.bucket}/${prefix}*?`)) return;
       await this.#change(policy => withoutPublicPrefix(policy, this.bucket, prefix));
       await this.fill();
+      const warning = await stillPublicUnder(this.bucket, prefix);
+      const removed = `Removed the public prefix ${this.bucket}/${prefix}*.`;
+      report(`${removed} ${warning} ${await describeCoverage(this.bucket, prefix)}`, [], warning ? 'at-risk' : 'healthy');
     });
     addRow(this.card.querySelector('tbody'), [prefix ? element('code', {}, prefix) : 'All objects'], [remove]);
   }
@@ -116,7 +135,7 @@ class AccessCard {
   }
 
   async #allowDownload(form) {
-    const prefix = tidyPrefix(form.elements.prefix.value, this.bucket);
+    const prefix = await resolvePrefix(this.bucket, form.elements.prefix.value);
     if (await ignoresPublicPolicy(this.bucket)) {
       throw new Error('Block Public Access would ignore this. First clear “Ignore public access in the bucket policy”.');
     }
@@ -125,7 +144,9 @@ class AccessCard {
     await this.#change(policy => withPublicPrefix(policy, this.bucket, prefix));
     form.reset();
     await this.fill();
-    return 'Public download allowed.';
+    const hasDeny = statementsOf(await readPolicy(this.bucket)).some(statement => statement.Effect === 'Deny');
+    const reservation = hasDeny ? ', unless a Deny statement of the policy forbids it' : '';
+    return `Public download allowed${reservation}. ${await describeCoverage(this.bucket, prefix)}`;
   }
 
   async #saveEditor() {

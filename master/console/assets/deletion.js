@@ -1,7 +1,7 @@
 // Deletes objects, versions and folders. One that cannot be deleted does not stop the others, and is reported.
 
 import { count, report } from './dom.js';
-import { LONG_TIMEOUT_MS, S3Error, call, listObjects, listVersions } from './s3.js';
+import { LONG_TIMEOUT_MS, S3Error, call, listObjects, listVersions, unless, versioningOf } from './s3.js';
 import { fitsXml, node, serialize, textOf } from './xml.js';
 
 /// The limit of DeleteObjects.
@@ -9,7 +9,7 @@ const BATCH_KEYS = 1000;
 
 const label = ({ key, versionId }) => versionId ? `${key} (version ${versionId})` : key;
 
-/// Returns [name, message] for each object that remains.
+/// Returns [name, error] for each object that remains.
 async function deleteBatch(bucket, objects) {
   const entries = objects.map(({ key, versionId }) =>
     node('Object', node('Key', key), ...versionId ? [node('VersionId', versionId)] : []));
@@ -18,10 +18,10 @@ async function deleteBatch(bucket, objects) {
     const xml = await call('POST', bucket, { delete: '' }, { body, timeoutMs: LONG_TIMEOUT_MS });
     return [...xml.querySelectorAll('Error')].map(error => [
       label({ key: textOf(error, 'Key'), versionId: textOf(error, 'VersionId') }),
-      new S3Error(error, 200).message,
+      new S3Error(error, 200),
     ]);
   } catch (error) {
-    return objects.map(object => [label(object), error.message]);
+    return objects.map(object => [label(object), error]);
   }
 }
 
@@ -32,7 +32,7 @@ export async function deleteOne({ bucket, key, versionId }) {
     return;
   }
   const [failure] = await deleteBatch(bucket, [{ key, versionId }]);
-  if (failure) throw new Error(failure[1]);
+  if (failure) throw failure[1];
 }
 
 class Deletion {
@@ -51,7 +51,7 @@ class Deletion {
       this.#record(batch.length, await deleteBatch(this.bucket, batch));
     }
     for (const object of objects.filter(object => !fitsXml(object.key))) {
-      this.#record(1, await deleteOne(object).then(() => [], error => [[label(object), error.message]]));
+      this.#record(1, await deleteOne(object).then(() => [], error => [[label(object), error]]));
     }
   }
 
@@ -69,7 +69,7 @@ class Deletion {
 
   #record(attempted, errors) {
     this.deleted += attempted - errors.length;
-    this.errors.push(...errors);
+    this.errors.push(...errors.map(([name, error]) => [name, error.generalMessage ?? error.message]));
     this.progress(`${this.deleted} deleted`);
   }
 }
@@ -88,9 +88,18 @@ export function deleteObjects(bucket, items, progress) {
   return deleteItems(bucket, items, progress, listObjects, 'object');
 }
 
+/// In such a bucket a plain delete is permanent too, and needs no permission to delete versions.
+const wasNeverVersioned = async bucket => await unless('AccessDenied', versioningOf(bucket)) === '';
+const asObject = version => ({ ...version, versionId: null });
+
 /// Items are versions, or folders with `isFolder`. This is permanent.
-export function deleteVersions(bucket, items, progress) {
-  return deleteItems(bucket, items, progress, listVersions, 'version');
+export async function deleteVersions(bucket, items, progress) {
+  if (await wasNeverVersioned(bucket)) await deleteObjects(bucket, items.map(asObject), progress);
+  else await deleteItems(bucket, items, progress, listVersions, 'version');
+}
+
+export async function deleteVersion(version) {
+  await deleteOne(await wasNeverVersioned(version.bucket) ? asObject(version) : version);
 }
 
 /// The items in words, for a question.

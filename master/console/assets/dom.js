@@ -2,6 +2,8 @@
 
 /// A longer list of errors would not be read.
 const MAX_ERRORS_SHOWN = 100;
+/// More errors with the same message share a line.
+const MAX_REPEATS = 5;
 
 export const $ = id => document.getElementById(id);
 
@@ -21,7 +23,7 @@ export const count = (number, noun) => `${number.toLocaleString('en')} ${noun}${
 
 /// Shows a fresh copy of a template. A late response for an earlier view thus changes only detached elements.
 export function openView(template) {
-  const view = element('div', {}, $(template).content.cloneNode(true));
+  const view = element('div', { className: 'view' }, $(template).content.cloneNode(true));
   $('view').replaceChildren(view);
   return view;
 }
@@ -42,11 +44,22 @@ export function say(status, text, tone = 'faint') {
   status.dataset.tone = tone;
 }
 
+/// Ends a read like an error, but is shown as information.
+export class Notice extends Error {}
+
+function withoutRepeats(errors) {
+  const groups = [...Map.groupBy(errors, ([, message]) => message)];
+  return groups.flatMap(([message, group]) => group.length <= MAX_REPEATS
+    ? group
+    : [[`${group[0][0]} and ${(group.length - 1).toLocaleString('en')} more`, message]]);
+}
+
 /// The outcome of an action, which stays until the next action or navigation. Errors are [name, message].
 export function report(summary = '', errors = [], verdict = errors.length ? 'unavailable' : 'healthy') {
-  const items = errors.slice(0, MAX_ERRORS_SHOWN).map(([name, message]) =>
+  const distinct = withoutRepeats(errors);
+  const items = distinct.slice(0, MAX_ERRORS_SHOWN).map(([name, message]) =>
     element('li', {}, element('b', {}, name), ': ', message));
-  if (errors.length > items.length) items.push(element('li', {}, `and ${errors.length - items.length} more`));
+  if (distinct.length > items.length) items.push(element('li', {}, `and ${distinct.length - items.length} more`));
   $('report').replaceChildren(element('p', {}, summary), element('ul', { hidden: !errors.length }, ...items));
   $('report').className = `verdict ${verdict}`;
   $('report').hidden = !summary;
@@ -83,7 +96,7 @@ export async function load(status, read) {
   try {
     say(status, await whileBusy(read) ?? '');
   } catch (error) {
-    say(status, error.message, 'bad');
+    say(status, error.message, error instanceof Notice ? 'faint' : 'bad');
   }
 }
 
@@ -169,10 +182,26 @@ export function loadPages(view, { prefix, folder }, addPage) {
   return loadPage();
 }
 
+/// One line at the top of a view names the cards that are hidden.
+function nameHiddenCards(view) {
+  const titles = [...view.querySelectorAll('.card[hidden] > h2')].map(heading => heading.firstChild.textContent.trim());
+  view.querySelector('.denied')?.remove();
+  if (!titles.length) return;
+  view.prepend(element('p', { className: 'denied faint' }, `Hidden, because this key may not read them: ${titles.join(', ')}.`));
+}
+
 /// Fills a card, whose controls stay hidden until `fill` succeeds: a setting that was not read is not overwritten.
+///
+/// A card that the key may not read is left out.
 export function loadCard(card, fill) {
   return load(card.querySelector(':scope > .status'), async () => {
-    await fill();
-    card.querySelector('.content').hidden = false;
+    try {
+      await fill();
+      card.hidden = card.querySelector('.content').hidden = false;
+    } catch (error) {
+      if (error.code !== 'AccessDenied') throw error;
+      card.hidden = true;
+    }
+    nameHiddenCards(card.closest('.view'));
   });
 }

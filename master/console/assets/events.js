@@ -1,6 +1,7 @@
 // A bucket's subscriptions to event targets. Adding or deleting one keeps the others as they are stored.
 
 import { addRow, deleteButton, lines, loadCard, onSubmit } from './dom.js';
+import { describeCoverage, resolvePrefix } from './prefixes.js';
 import { call } from './s3.js';
 import { node, serialize, textOf } from './xml.js';
 
@@ -52,11 +53,13 @@ export function showEvents(card, bucket) {
     card.querySelector('.scroll').hidden = !rules.length;
   };
   onSubmit(form, async () => {
+    const field = form.elements['key-prefix'], prefix = await resolvePrefix(bucket, field.value);
+    field.value = prefix;
     const rule = ruleOf(form);
     await changeRules(bucket, stored => [...stored, rule]);
     form.reset();
     await fill();
-    return 'Subscription saved.';
+    return `Subscription saved. ${await describeCoverage(bucket, prefix)}`;
   });
   loadCard(card, fill);
 }

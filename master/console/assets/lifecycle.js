@@ -1,6 +1,7 @@
 // Lifecycle rules. An edit changes only the edited fields of the stored XML, so all other content is kept.
 
 import { addRow, badge, button, count, deleteButton, lines, loadCard, onClick, onSubmit } from './dom.js';
+import { describeCoverage, resolvePrefix } from './prefixes.js';
 import { call, send, unless, xmlOf } from './s3.js';
 import { childOf, node, serialize, setText, textOf } from './xml.js';
 
@@ -143,11 +144,14 @@ class LifecycleCard {
   }
 
   async #save() {
+    const { prefix } = this.form.elements;
+    if (prefix.value !== this.#initial.get(prefix)) prefix.value = await resolvePrefix(this.bucket, prefix.value);
     const edited = [...this.#initial].filter(([field, initial]) => valueOf(field) !== initial);
     const changes = edited.map(([field]) => [field.name, valueOf(field)]);
     const shown = this.#rule;
     const rule = applyChanges(shown?.cloneNode(true) ?? node('Rule', node('Filter')), changes);
-    const question = ['Apply this rule to existing and future objects?', '', ...scopeOf(rule), ...actionsOf(rule)];
+    const coverage = await describeCoverage(this.bucket, fieldOf(rule, 'prefix'));
+    const question = ['Apply this rule to existing and future objects?', coverage, '', ...scopeOf(rule), ...actionsOf(rule)];
     if (fieldOf(rule, 'status') === 'Enabled' && !confirm(question.join('\n'))) return '';
     await changeRules(this.bucket, rules => {
       if (!shown) return [...rules, rule];
@@ -157,7 +161,7 @@ class LifecycleCard {
     });
     this.form.hidden = true;
     await this.fill();
-    return 'Lifecycle rule saved.';
+    return `Lifecycle rule saved. ${coverage}`;
   }
 }
 

@@ -6,7 +6,7 @@
 import { kindOf, previewTypeOf } from './content-types.js';
 import { detailsOf } from './details.js';
 import { button, deleteButton, element, load, openDialog, statusLine } from './dom.js';
-import { download, mediaUrl, objectLink } from './downloads.js';
+import { charsetOf, download, mediaUrl, objectLink, viewUrl } from './downloads.js';
 import { showText, watchMedia } from './preview.js';
 import { headObject, pathOf, request } from './s3.js';
 
@@ -55,9 +55,12 @@ function previewOf(object, head) {
 function showObject(object, { share, question, remove }) {
   // The object may have changed since it was listed, so its headers decide the preview.
   const head = headObject(object, { 'x-amz-checksum-mode': 'ENABLED' });
+  const open = Object.assign(objectLink(object, 'Open'), { className: 'button', title: 'Open in a new tab' });
+  // The preview reports an object that cannot be read.
+  head.then(headers => charsetOf(object, headers)).then(charset => { open.href = viewUrl(object, undefined, charset); }, () => {});
   const buttons = [
     Object.assign(button('Download', () => download(object)), { className: 'primary' }),
-    Object.assign(objectLink(object, 'Open'), { className: 'button', title: 'Open in a new tab' }),
+    open,
     ...share ? [button('Share', share)] : [],
     deleteButton(question, async () => {
       await remove();

@@ -4,7 +4,7 @@ import { downloadArchive } from './archive.js';
 import { deleteObjects, deleteOne, describeItems } from './deletion.js';
 import { $, addRow, dateOf, element, icon, loadPages, onClick, openView } from './dom.js';
 import { download } from './downloads.js';
-import { acceptSearch, addFolder, nameIn } from './listing.js';
+import { acceptSearch, addFolder, explainDenial, nameIn } from './listing.js';
 import { dialogLink } from './object-dialog.js';
 import { refresh } from './routes.js';
 import { isDenied, listObjects, send } from './s3.js';
@@ -26,7 +26,7 @@ export function showObjects(route) {
     refresh(view);
   });
   loadPages(view, route, async next => {
-    const page = await readPage(route, next);
+    const page = await readPage(view, route, next);
     for (const key of page.folders) {
       const save = downloadButton(`Download ZIP of ${key}`, () => downloadArchive(route, [{ key, isFolder: true }]));
       addFolder(body, selection, route, key, [save]);
@@ -36,14 +36,14 @@ export function showObjects(route) {
   });
 }
 
-async function readPage(route, next) {
+async function readPage(view, route, next) {
   try {
     return await listObjects(route.bucket, { delimiter: '/', prefix: route.prefix, ...next });
   } catch (error) {
     if (!isDenied(error)) throw error;
     const object = await findObject(route);
     if (object) return { folders: [], objects: [object], next: null };
-    throw new Error(`${error.message} If this key is limited to a prefix or an object, find it by its name.`);
+    throw explainDenial(view, route, error);
   }
 }
 

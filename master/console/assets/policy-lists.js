@@ -8,6 +8,7 @@ import {
   writeManagedPolicy, writePolicy,
 } from './iam.js';
 import { formatPolicy, parsePolicy, tidyBucket, tidyPrefix, userPolicy } from './policies.js';
+import { checkPrefix, describeCoverage } from './prefixes.js';
 import { identityHref } from './routes.js';
 import { listBuckets } from './s3.js';
 import { textOf } from './xml.js';
@@ -154,10 +155,19 @@ class PoliciesCard {
     json.value = formatPolicy(userPolicy(preset.value, name, tidyPrefix(prefix.value, name)));
   }
 
+  /// Refuses a preset's bucket or prefix if it is mistyped. Returns what the preset covers.
+  async #checkPreset() {
+    if (this.fields.bucket.disabled) return '';
+    const bucket = tidyBucket(this.fields.bucket.value), prefix = tidyPrefix(this.fields.prefix.value, bucket);
+    await checkBucket(bucket);
+    await checkPrefix(bucket, prefix);
+    return describeCoverage(bucket, prefix);
+  }
+
   async #save() {
     const name = this.fields.policy.value.trim();
     const policy = parsePolicy(this.fields.json.value);
-    if (!this.fields.bucket.disabled) await checkBucket(tidyBucket(this.fields.bucket.value));
+    const coverage = await this.#checkPreset();
     const exists = (await this.store.list()).some(other => other.name === name);
     if (this.#opened && !exists) throw new Error(DELETED);
     if (this.#opened && formatPolicy(await this.store.read(name)) !== this.#opened.text) throw new Error(CHANGED);
@@ -165,6 +175,6 @@ class PoliciesCard {
     await this.store.write(name, policy, exists);
     this.form.hidden = true;
     await this.fill();
-    return 'Policy saved. It takes effect within five seconds.';
+    return `Policy saved. It takes effect within five seconds. ${coverage}`;
   }
 }

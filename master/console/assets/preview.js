@@ -6,9 +6,21 @@ import { say } from './dom.js';
 
 const MAX_TEXT_BYTES = 64 * 1024;
 
+/// The charset in a Content-Type, or null.
+export const charsetIn = headers => headers.get('content-type')?.match(/;\s*charset="?([\w-]+)/i)?.[1] ?? null;
+
+/// UTF-8, unless the response names another charset that the browser knows.
+function decoderOf({ headers }) {
+  try {
+    return new TextDecoder(charsetIn(headers) ?? 'utf-8');
+  } catch {
+    return new TextDecoder();
+  }
+}
+
 /// Stops at the limit by itself, because a range does not bound what compressed content expands to.
-async function readText(response) {
-  const reader = response.body.getReader(), decoder = new TextDecoder();
+export async function readText(response) {
+  const reader = response.body.getReader(), decoder = decoderOf(response);
   let text = '', left = MAX_TEXT_BYTES;
   for (;;) {
     const { done, value } = await reader.read();

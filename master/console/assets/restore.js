@@ -1,7 +1,6 @@
 // Makes an earlier version the current one, with its metadata, tags and encryption. No version is deleted.
 
-import { deleteOne } from './deletion.js';
-import { LONG_TIMEOUT_MS, call, headObject, listVersions, pathOf, tagsOf } from './s3.js';
+import { LONG_TIMEOUT_MS, call, headObject, pathOf, tagsOf } from './s3.js';
 import { encodePath, uriEncode } from './signing.js';
 import { node, serialize, textOf } from './xml.js';
 
@@ -9,8 +8,6 @@ import { node, serialize, textOf } from './xml.js';
 const MAX_COPY_BYTES = 5 * 2 ** 30;
 const MAX_PARTS = 10_000;
 const PART_BYTES = 512 * 2 ** 20;
-/// Ends the removal of delete markers if another client keeps adding them.
-const MAX_MARKERS = 1000;
 
 /// A copy does not inherit these from its source.
 const UNCOPIED_HEADERS = [
@@ -71,15 +68,4 @@ export async function copyInParts(version, partBytes, progress) {
     });
     throw error;
   }
-}
-
-/// Removes the delete markers above an object's newest version. Returns whether it has a version.
-export async function removeDeleteMarkers({ bucket, key }) {
-  for (let removed = 0; removed < MAX_MARKERS; removed++) {
-    const [latest] = (await listVersions(bucket, { prefix: key, 'max-keys': 1 })).versions;
-    if (latest?.key !== key) return false;
-    if (!latest.isMarker) return true;
-    await deleteOne(latest);
-  }
-  throw new Error(`Removed ${MAX_MARKERS} delete markers, and more remain. Restore a version instead.`);
 }

@@ -1,6 +1,6 @@
 // Requests to the S3 endpoint. Each is a presigned URL, so the server alone decides what the key may do.
 
-import { endpoint, link, session } from './signing.js';
+import { endpoint, link, noteServerTime, session } from './signing.js';
 import { parseXml, textOf } from './xml.js';
 
 const TIMEOUT_MS = 20_000;
@@ -20,16 +20,35 @@ const REVOKED = 'The session was revoked, or its credentials are wrong. Sign in 
 
 const sentence = text => text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith('.') ? '' : '.');
 
+/// A denial reads `CALLER may not ACTION on ARN: CAUSE`. That of a listing may end with the prefixes that are allowed.
+function parseDenial(detail) {
+  const text = detail.replace(/^access denied[:.]?\s*/i, '') || 'this key does not have the permission';
+  const [, denial = text, list = '[]'] = text.match(/^(\S.*? may not s3:List.*?)\. It may list the prefixes (\[".*"\])$/s) ?? [];
+  const [, subject = '', resource = '', cause = denial] = denial.match(/^(.*?)( on arn:aws:s3:::.*: )(.*)$/s) ?? [];
+  return { subject, resource, cause: withQuotes(cause), prefixes: parsePrefixes(list) };
+}
+
+function parsePrefixes(list) {
+  try {
+    return JSON.parse(list);
+  } catch {
+    return [];
+  }
+}
+
 export class S3Error extends Error {
   /// `xml` contains Code and Message. The response to a HEAD request has only a status.
   constructor(xml, status) {
     const code = textOf(xml, 'Code') || (status === 403 ? 'AccessDenied' : '');
     const detail = textOf(xml, 'Message');
     if (code === 'AccessDenied') {
-      const cause = detail.replace(/^access denied[:.]?\s*/i, '');
-      super(sentence(`access denied: ${cause || 'this key does not have the permission'}`));
+      const { subject, resource, cause, prefixes } = parseDenial(detail);
+      super(sentence(`access denied: ${subject}${resource}${cause}`));
+      // Without the object's name, so that the denials of many objects can be shown as one.
+      this.generalMessage = sentence(`access denied: ${subject}${resource && ': '}${cause}`);
+      this.listablePrefixes = prefixes;
     } else {
-      super(MESSAGES[code] ?? sentence(detail || code || `the request failed with HTTP status ${status}`));
+      super(MESSAGES[code] ?? sentence(withQuotes(detail) || code || `the request failed with HTTP status ${status}`));
     }
     this.code = code;
     this.status = status;
@@ -66,6 +85,7 @@ export async function request(method, path, query, { body, headers, signal, time
   const timeout = AbortSignal.timeout(timeoutMs);
   const options = { method, body, headers, signal: signal ? AbortSignal.any([signal, timeout]) : timeout };
   const response = await fetch(link(method, path, query), { ...options, cache: 'no-store' }).catch(throwUnreachable);
+  noteServerTime(response.headers.get('date'));
   if (!response.ok) throw failure(await response.text().catch(throwUnreachable), response.status);
   return response;
 }

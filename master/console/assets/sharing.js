@@ -1,10 +1,10 @@
 // Presigned URLs with a chosen lifetime. One that SigV4 or the credentials would cut short is refused.
 
 import { count, dateOf, element, onSubmit, openDialog, say, statusLine } from './dom.js';
-import { viewUrl } from './downloads.js';
+import { charsetOf, viewUrl } from './downloads.js';
 import { listKeys } from './iam.js';
 import { checkPath, headObject, isDenied, pathOf, send } from './s3.js';
-import { accessKey, session } from './signing.js';
+import { accessKey, serverNow, session } from './signing.js';
 
 /// In seconds, from the largest to the smallest.
 const UNITS = { day: 86_400, hour: 3600, minute: 60 };
@@ -23,7 +23,7 @@ async function credentialsExpiry() {
   return Math.min(sessionEnd, expires ? Date.parse(expires) : Infinity);
 }
 
-const secondsUntil = ms => (ms - Date.now()) / 1000;
+const secondsUntil = ms => (ms - serverNow()) / 1000;
 
 function lifetimeFields(seconds) {
   const unit = Object.keys(UNITS).find(name => UNITS[name] <= seconds) ?? 'minute';
@@ -47,7 +47,7 @@ function chosenSeconds({ amount, unit }, expiry) {
 }
 
 function describeEnd(seconds) {
-  const end = new Date(Date.now() + 1000 * seconds);
+  const end = new Date(serverNow() + 1000 * seconds);
   const time = element('time', { dateTime: end.toISOString() }, dateOf(end));
   const earlier = ' at the latest. Access ends earlier if your key expires, is deleted or loses the permission.';
   return element('p', {}, 'Valid until ', time, earlier);
@@ -71,16 +71,16 @@ async function causeOf(error, object) {
   return send('GET', pathOf(object), query, { headers: { Range: 'bytes=0-0' } }).then(() => error, cause => cause);
 }
 
-/// A URL is signed in this tab, so only a request shows whether it works. Returns the content types.
+/// A URL is signed in this tab, so only a request shows whether it works. Returns the charsets.
 async function checkReadable(objects) {
-  const check = object => headObject(object).then(headers => headers.get('content-type'), async error => {
+  const check = object => headObject(object).then(headers => charsetOf(object, headers), async error => {
     throw new Error(`Cannot share ${object.key}. ${(await causeOf(error, object)).message}`);
   });
-  const types = [];
+  const charsets = [];
   for (let start = 0; start < objects.length; start += CONCURRENT_CHECKS) {
-    types.push(...await Promise.all(objects.slice(start, start + CONCURRENT_CHECKS).map(check)));
+    charsets.push(...await Promise.all(objects.slice(start, start + CONCURRENT_CHECKS).map(check)));
   }
-  return types;
+  return charsets;
 }
 
 /// Asks for a lifetime, and then shows and copies the URLs, one per line.
@@ -104,10 +104,10 @@ export async function share(objects) {
   });
   onSubmit(form, async () => {
     result.replaceChildren();
-    const types = await checkReadable(objects);
+    const charsets = await checkReadable(objects);
     const seconds = chosenSeconds(form.elements, expiry);
     const end = describeEnd(seconds);
-    const value = objects.map((object, index) => viewUrl(object, seconds, types[index])).join('\n');
+    const value = objects.map((object, index) => viewUrl(object, seconds, charsets[index])).join('\n');
     const urls = element('textarea', { value, rows: 5, readOnly: true, ariaLabel: 'Presigned URLs' });
     result.append(urls, end);
     return copy(urls);

@@ -10,6 +10,8 @@ const REQUEST_SECS = 900;
 let credentials = null;
 /// Deriving the key is most of the work of a signature, and its result is valid for a day.
 let derived = {};
+/// How far the endpoint's clock is ahead of this computer's.
+let clockOffsetMs = 0;
 
 /// `endpoint` is a URL. `token` is empty unless the credentials are temporary.
 export function useCredentials({ endpoint, access, secret, token }) {
@@ -20,6 +22,15 @@ export function useCredentials({ endpoint, access, secret, token }) {
 export const endpoint = () => credentials.endpoint;
 export const accessKey = () => credentials.access;
 export const session = () => sessionOf(credentials);
+
+/// Takes the Date of a response, if it has one. The endpoint's clock decides when a URL ends.
+export function noteServerTime(date) {
+  const offsetMs = Date.parse(date) - Date.now();
+  if (!Number.isNaN(offsetMs)) clockOffsetMs = offsetMs;
+}
+
+/// The time on the endpoint's clock, in milliseconds.
+export const serverNow = () => Date.now() + clockOffsetMs;
 
 export function uriEncode(text) {
   return encodeURIComponent(text).replace(/[!'()*]/g, c => '%' + c.charCodeAt(0).toString(16).toUpperCase());
@@ -43,7 +54,7 @@ function canonicalQuery(parameters) {
 
 /// A URL for one request. `path` is not encoded. Parameters that are undefined or null are left out.
 export function link(method, path, query = {}, seconds = REQUEST_SECS) {
-  const now = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
+  const now = new Date(serverNow()).toISOString().replace(/[-:]|\.\d+/g, '');
   const day = now.slice(0, 8);
   const scope = `${day}/${REGION}/s3/aws4_request`;
   const pairs = canonicalQuery({

@@ -76,7 +76,7 @@ async function uploadOne(route, [name, file], signal, onProgress, failures) {
     await put(path, file, await typeOf(file), signal, onProgress);
     return true;
   } catch (error) {
-    if (error !== signal.reason) failures.add(name, `Upload failed. ${error.message}`, [name, file]);
+    if (error !== signal.reason) failures.add(name, `Upload failed. ${error.generalMessage ?? error.message}`, [name, file]);
     return false;
   }
 }

@@ -90,8 +90,15 @@ def typed_prefixes(page: Page, gateway: Gateway) -> None:
         page.press("#share", "Allow public download", asks=True)
         gateway.expect(f"after {typed}", [gateway.anonymous_status(path) for path in paths], [200, 403])
         page.press("#access", "Remove", "types/", asks=True)
-    page.fill("#share", prefix="types/")
-    page.press("#share", "Allow public download", asks=True)
+    for typed, error in ((f"{bucket}/types/", "use types/"), ("*.txt", "has no wildcards")):
+        page.fill("#share", prefix=typed)
+        page.press("#share", "Allow public download", error=error)
+    for typed in ("types/", "types/a"):
+        page.fill("#share", prefix=typed)
+        page.press("#share", "Allow public download", asks=True)
+        page.require_text("#access", f"{typed} has 1 object.")
+    page.press("#access", "Remove", "types/a", asks=True)
+    page.require_text("#report", "stay public, because types/ is public")
     gateway.expect("a private object's URL", public_url(page, f"{bucket}/", "private"), "")
     status, _, body = page.get(public_url(page, f"{bucket}/types/", ".txt"))
     gateway.expect("a public object's URL", (status, body), (200, b"content"))
@@ -171,6 +178,7 @@ def rules_of(gateway: Gateway, bucket: str) -> list[list[tuple[str, str]]]:
 
 def lifecycle(page: Page, gateway: Gateway) -> None:
     bucket, name = gateway.create_bucket(), file_name("rule")
+    gateway.put(f"{bucket}/{FOLDER}object")
     page.go(f"{bucket}/", "settings")
     # The page has not seen these rules.
     gateway.call("PUT", bucket, "lifecycle", FILTERED_RULES.encode(), {MINIMUM_SIZE: "varies_by_storage_class"})
@@ -197,8 +205,9 @@ def lifecycle(page: Page, gateway: Gateway) -> None:
     page.press("#lifecycle", "Save rule")
     sized = sorted([leaf for leaf in sized if leaf[0] != "Expiration/Days"] + [("Expiration/Days", "500")])
     page.press("#lifecycle", "Edit", "tagged")
-    page.fill("#lifecycle", prefix="tmp/")
+    page.fill("#lifecycle", prefix="/tmp/*")
     page.press("#lifecycle", "Save rule", asks=True)
+    page.require_text("#lifecycle", "tmp/ has no objects yet")
     tagged = [(path.replace("Filter/", "Filter/And/"), text) for path, text in [*tagged, ("Filter/Prefix", "tmp/")]]
     page.press("#lifecycle", "Edit", "legacy")
     page.fill("#lifecycle", days="", status="Disabled")

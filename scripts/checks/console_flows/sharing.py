@@ -68,11 +68,9 @@ def lifetimes(page: Page, gateway: Gateway) -> None:
     expect_refusal(page, gateway, "169", "hour", "at most 7 days")
     for amount in ("", "0", "1.5"):
         expect_refusal(page, gateway, amount, "hour", "whole number")
-    # These URLs are two minutes old when they are used.
-    page.browser.run(SHIFT_CLOCK, -2 * MINUTE_S * 1000)
-    for minutes, status in ((1, 403), (3, 200)):
-        page.fill("#sharing", amount=str(minutes), unit="minute")
-        gateway.expect("the status", get(page, create_url(page, gateway, minutes * MINUTE_S))[0], status)
+    page.browser.run(SHIFT_CLOCK, -6 * MINUTE_S * 1000)
+    page.fill("#sharing", amount="5", unit="minute")
+    gateway.expect("a URL from a slow clock", get(page, create_url(page, gateway, 5 * MINUTE_S)), (200, b"shared"))
 
 
 def assume_role(gateway: Gateway, seconds: int) -> list[str]:
@@ -111,6 +109,7 @@ def text(page: Page, gateway: Gateway) -> None:
     bucket = gateway.create_bucket()
     gateway.put(f"{bucket}/by-a-client.txt", GREETING.encode(), {"content-type": "text/plain"})
     gateway.put(f"{bucket}/latin.txt", GREETING.encode("latin-1"), {"content-type": "text/plain; charset=iso-8859-1"})
+    gateway.put(f"{bucket}/unlabelled.txt", GREETING.encode("latin-1"), {"content-type": "text/plain"})
     page.go(f"{bucket}/")
     page.upload(dict.fromkeys(["note.txt", "note.md", "page.html"], GREETING.encode()))
     stored_type = gateway.call("HEAD", f"{bucket}/note.txt")[0]["content-type"]
@@ -119,7 +118,7 @@ def text(page: Page, gateway: Gateway) -> None:
     page.press(".selection", "Share")
     page.press("#sharing", "Copy URL")
     urls = page.value("#sharing textarea").splitlines()
-    gateway.expect("the number of URLs", len(urls), 5)
+    gateway.expect("the number of URLs", len(urls), 6)
     for url in urls:
         page.browser.open(url)
         gateway.expect(f"the text at {urlsplit(url).path}", page.text("body"), GREETING)

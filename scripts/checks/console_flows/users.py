@@ -119,6 +119,8 @@ def typed_presets(page: Page, gateway: Gateway) -> None:
     wait_until("the buckets are offered", lambda: set(buckets) <= set(page.browser.run(offered)))
     page.fill("#policies", policy="refused", preset="read-only", bucket="missing")
     page.press("#policies", "Save policy", error="There is no bucket missing")
+    page.fill("#policies", bucket=buckets[0], prefix="*.png")
+    page.press("#policies", "Save policy", error="has no wildcards")
     gateway.expect("a refused policy", texts(gateway.iam("ListUserPolicies", UserName=user), "member"), [])
     page.press("#policies", "Cancel")
     for bucket, typed in zip(buckets, (f"s3://{buckets[0]}", buckets[1].upper()), strict=True):
@@ -141,6 +143,20 @@ def read_only_preset(page: Page, gateway: Gateway) -> None:
         found = read_details(page, row)
         gateway.expect("the lock", found["Object lock"], {"Retention": "None", "Legal hold": "None"})
         gateway.expect(f"a refusal in {found}", "denied" in str(found), False)
+
+
+def read_write_preset(page: Page, gateway: Gateway) -> None:
+    """It is enough to empty a bucket without versioning."""
+    bucket = gateway.create_bucket()
+    gateway.put(f"{bucket}/object")
+    create_user(page)
+    add_policy(page, preset="read-write", bucket=bucket)
+    client = create_key(page, gateway)
+    gateway.expect_status("the new key", client, "GET", f"{bucket}/object", 200)
+    page.sign_in(client.access_key, client.secret_key)
+    page.browser.run("observed.typed = arguments[0]", bucket)
+    page.press("#view", "Empty", bucket, asks=True)
+    gateway.expect("the emptied bucket", gateway.keys(bucket), [])
 
 
 def copied_secret(page: Page, gateway: Gateway) -> None:

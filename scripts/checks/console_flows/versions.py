@@ -80,6 +80,21 @@ def versions(page: Page, gateway: Gateway) -> None:
     gateway.expect("versioning", texts(gateway.xml(bucket, "versioning"), "Status"), ["Suspended"])
 
 
+def deleted_folder(page: Page, gateway: Gateway) -> None:
+    bucket, keys = gateway.create_bucket(is_versioned=True), ["folder/a", "folder/sub/b", "other"]
+    for key in keys:
+        gateway.put(f"{bucket}/{key}")
+        gateway.call("DELETE", f"{bucket}/{key}")
+    page.go(f"{bucket}/", "versions")
+    page.press("#view", "Restore", "folder/", asks=True)
+    gateway.expect(
+        "the restored folder", (gateway.keys(bucket), page.text("#report")), (keys[:2], "Restored 2 objects.")
+    )
+    gateway.put(f"{bucket}/other", b"uploaded meanwhile")
+    page.press("#view", "Restore", "Delete marker", asks=True)
+    page.require_text("#report", "Nothing was restored", "1 object with a current version")
+
+
 def restore_in_parts(page: Page, gateway: Gateway, encryption: dict[str, str] | None = None) -> None:
     bucket, content = gateway.create_bucket(is_versioned=True), os.urandom(10 * MIB + 1)
     path = f"{bucket}/{KEY}"
