@@ -3,9 +3,7 @@
 use std::ffi::OsString;
 
 use clap::CommandFactory;
-use dulse_cli_commands::{
-    MinioArgs, benchmark, print_env_failure, run_interruptible, run_with_signals,
-};
+use dulse_cli_commands::{MinioArgs, print_env_failure, print_verbatim};
 use dulse_cli_roles::{command_log, roles};
 use dulse_shared::{net::telemetry, process::Exit};
 
@@ -45,45 +43,24 @@ fn run_command(cli: Cli) -> Result<(), Exit> {
         relative_dir::warn(&cli);
     }
     command_log::set_command(cli.name);
-    let is_long = match &cli.command {
-        Command::S3(_) | Command::Volume(_) => !cli.command.is_role(),
-        Command::Ls(_) | Command::Undelete(_) | Command::Backup(_) | Command::Restore(_) => true,
-        _ => false,
-    };
-    if is_long {
-        dulse_shared::net::peer::connect_patiently();
-    }
     match cli.command {
         Command::Server(args) => roles::run_server(*args),
         Command::Master(args) => roles::run_master(*args),
         Command::Volume(args) => match args.command {
             None => roles::run_volume(args.server),
-            Some(command) => run_interruptible(command.run()),
+            Some(command) => command.run_to_end(),
         },
         Command::S3(args) => match args.command {
             None => roles::run_gateway(args.gateway),
             Some(command) => command.run_to_end(),
         },
         Command::Minio(args) => args.run(cli.config, cli.log_format == "json"),
-        Command::Put(args) => run_with_signals(async |signals| args.run(signals).await),
-        Command::Get(args) => run_with_signals(async |signals| args.run(signals).await),
-        Command::Delete(args) => run_with_signals(async |signals| args.run(signals).await),
-        Command::Ls(args) => run_interruptible(args.run()),
-        Command::Undelete(args) => run_interruptible(args.run()),
-        Command::Lookup(args) => run_interruptible(args.run()),
-        Command::Changes(args) => run_interruptible(args.run()),
-        Command::Status(args) => run_interruptible(args.run()),
-        Command::Backup(command) => run_interruptible(command.run()),
-        Command::Restore(args) => run_interruptible(args.run()),
-        Command::Cluster(command) => run_interruptible(command.run()),
-        Command::Collection(command) => run_interruptible(command.run()),
-        Command::Benchmark(args) => benchmark::run(&args),
-        Command::Check(args) => args.run(),
-        Command::Export(args) => args.run(),
-        Command::ImportEc(args) => args.run(),
+        Command::Job(command) => command.run_to_end(),
         Command::Completions { shell } => {
-            clap_complete::generate(shell, &mut Cli::command(), "dulse", &mut std::io::stdout());
-            Ok(())
+            // The generator panics if it cannot write, so it gets memory to write to.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "dulse", &mut script);
+            Ok(print_verbatim(&String::from_utf8_lossy(&script))?)
         }
         Command::Man { dir } => clap_mangen::generate_to(examples_last(Cli::command()), &dir)
             .map_err(|error| Exit::Failed(format!("cannot write to {}: {error}", dir.display()))),

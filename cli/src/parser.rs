@@ -10,12 +10,7 @@ use clap::{
     ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ErrorKind},
 };
-use dulse_cli_commands::{
-    BackupCommand, ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs,
-    ExportArgs, GetArgs, ImportEcArgs, LookupArgs, LsArgs, MinioArgs, PutArgs, RestoreDataArgs,
-    S3GatewayArgs, StatusArgs, UndeleteArgs, VolumeArgs, benchmark::BenchmarkArgs,
-    refuse_master_flag,
-};
+use dulse_cli_commands::{JobCommand, MinioArgs, S3GatewayArgs, VolumeArgs, refuse_master_flag};
 use dulse_cli_roles::flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in};
 use dulse_shared::process::Exit;
 
@@ -76,25 +71,8 @@ pub(crate) enum Command {
     Volume(Box<VolumeArgs>),
     S3(Box<S3GatewayArgs>),
     Minio(MinioArgs),
-    Put(PutArgs),
-    Get(GetArgs),
-    Delete(DeleteArgs),
-    Undelete(UndeleteArgs),
-    Ls(LsArgs),
-    Lookup(LookupArgs),
-    Changes(ChangesArgs),
-    Status(StatusArgs),
-    #[command(subcommand)]
-    Backup(BackupCommand),
-    Restore(Box<RestoreDataArgs>),
-    #[command(subcommand)]
-    Cluster(ClusterCommand),
-    #[command(subcommand)]
-    Collection(CollectionCommand),
-    Benchmark(BenchmarkArgs),
-    Check(CheckArgs),
-    Export(ExportArgs),
-    ImportEc(ImportEcArgs),
+    #[command(flatten)]
+    Job(Box<JobCommand>),
     /// Print a shell completion script.
     #[command(before_help = "Example:\n  dulse completions bash > /etc/bash_completion.d/dulse")]
     Completions {

@@ -14,6 +14,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use std::process::Output;
+
 use axum::{
     Json, Router,
     body::Bytes,
@@ -22,8 +24,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use dulse_cli_commands::calls::{self, GetRequest, Outcome, PutRequest};
-use dulse_client::{AssignOptions, Client, ClientError, Source, UploadOptions};
+use dulse_client::{Client, ClientError, Source, UploadOptions};
 use dulse_shared::{
     clock::Clock,
     id::Fid,
@@ -37,6 +38,8 @@ use dulse_shared::{
         AssignResponse, Code, DeleteResponse, Location, LookupResponse, Problem, UploadResponse,
     },
 };
+
+use crate::harness::{dulse, run};
 
 #[derive(Default)]
 struct Script {
@@ -394,37 +397,34 @@ async fn calls_can_run_on_any_thread() {
     is_send(client.delete(fid)).await.unwrap();
 }
 
-fn request_into(fid: Fid, output: &Path) -> GetRequest {
-    let output = output.to_owned();
-    GetRequest { fids: vec![fid], output }
+/// Runs `dulse WORDS` in `dir` against `cluster`, which needs this thread to respond.
+async fn run_command(cluster: &Cluster, dir: &Path, words: &str) -> Output {
+    let master = format!("--master={}.1", cluster.script().own_address);
+    let mut command = dulse();
+    command.args(words.split(' ')).arg(master).current_dir(dir);
+    tokio::task::spawn_blocking(move || run(&mut command)).await.unwrap()
 }
 
 #[tokio::test]
 async fn a_file_is_put_and_got_and_the_copy_is_an_ordinary_file() {
     use std::{fs::Permissions, os::unix::fs::PermissionsExt};
     let cluster = Cluster::start().await;
-    let client = cluster.client();
     let dir = tempfile::tempdir().unwrap();
     let original = dir.path().join("a");
     let copy = dir.path().join("b");
     let content: Vec<u8> = (0..700_000_u32).map(|n| (n % 253) as u8).collect();
     std::fs::write(&original, &content).unwrap();
-    let request = PutRequest {
-        files: vec![dir.path().join("missing"), original.clone()],
-        recursive: false,
-        name: None,
-        assign: AssignOptions::default(),
-        json: false,
-    };
-    assert_eq!(calls::put(&client, &request, &Default::default()).await.unwrap(), Outcome::Partial);
-    let fid = "7,010000abcd".parse().unwrap();
+    let put = run_command(&cluster, dir.path(), "put missing a").await;
+    assert_eq!(put.status.code(), Some(1), "{put:?}");
     std::fs::write(&copy, "an older file").unwrap();
-    calls::get(&client, &request_into(fid, &copy), &Default::default()).await.unwrap();
+    let got = run_command(&cluster, dir.path(), "get 7,010000abcd -o b").await;
+    assert!(got.status.success(), "{got:?}");
     assert_eq!(std::fs::read(&copy).unwrap(), content);
     let mode = |path| std::fs::metadata(path).unwrap().permissions().mode();
     assert_eq!(mode(&copy), mode(&original));
     std::fs::set_permissions(&copy, Permissions::from_mode(0o606)).unwrap();
-    calls::get(&client, &request_into(fid, &copy), &Default::default()).await.unwrap();
+    let got = run_command(&cluster, dir.path(), "get 7,010000abcd -o b").await;
+    assert!(got.status.success(), "{got:?}");
     assert_eq!(mode(&copy) & 0o777, 0o606, "that of the file that was there");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
 }
@@ -434,14 +434,13 @@ async fn a_transfer_that_breaks_off_leaves_the_old_file_and_nothing_else() {
     let cluster = Cluster::start().await;
     let half = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf";
     let breaks_off = blunt_server(&cluster.tasks, half).await;
-    cluster.script().lookups = vec![vec![breaks_off]; 100].into();
+    cluster.script().lookups = vec![vec![breaks_off.clone()]; 100].into();
     let dir = tempfile::tempdir().unwrap();
     let copy = dir.path().join("copy");
     std::fs::write(&copy, "the old file").unwrap();
-    let fid = "7,010000abcd".parse().unwrap();
-    let got = calls::get(&cluster.client(), &request_into(fid, &copy), &Default::default()).await;
-    let error = got.unwrap_err();
-    assert!(matches!(error, ClientError::Peer(PeerError::Unreachable { .. })), "{error}");
+    let got = run_command(&cluster, dir.path(), "get 7,010000abcd -o copy").await;
+    assert_eq!(got.status.code(), Some(1), "{got:?}");
+    assert!(String::from_utf8_lossy(&got.stderr).contains(&breaks_off), "{got:?}");
     assert_eq!(std::fs::read_to_string(&copy).unwrap(), "the old file");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }

@@ -15,7 +15,6 @@ const EXEMPT: &[&str] = &[
     "master/raft/src/catalog/",
     "master/raft/src/cluster_state/",
     "master/raft/src/raft/",
-    "cli/commands/src/s3/command.rs",
     "volume/src/coding/",
     "volume/src/disk/",
     "volume/src/engine/base.rs",

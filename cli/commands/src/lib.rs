@@ -1,20 +1,26 @@
-//! Every command that does not run a server, each with its own flags.
+//! Every command that does not run a server.
 //!
-//! Doc comments on clap's items are the text of `--help`.
+//! A command's flags, its work and its output stand together, in one file or one folder. Its `run`
+//! returns `Result<(), Exit>`, and it prints through `output::say`. Doc comments on clap's items are
+//! the text of `--help`.
+//!
+//! No exported function is generic or async, so the commands' futures are compiled in this crate,
+//! and not again in the binary.
 
 mod backup;
-pub mod benchmark;
-pub mod calls;
+mod benchmark;
 mod changes;
 mod cluster;
 mod collection;
-mod erase;
 mod files;
-pub mod load;
+mod job;
+mod load;
 mod ls;
 mod minio;
 mod observer;
 mod offline;
+mod output;
+mod replica_changes;
 mod restore;
 mod runtime;
 mod s3;
@@ -23,17 +29,9 @@ mod time_range;
 mod undelete;
 mod volume;
 
-pub use backup::BackupCommand;
-pub use changes::ChangesArgs;
-pub use cluster::{ClusterCommand, refuse_master_flag};
-pub use collection::CollectionCommand;
-pub use files::{DeleteArgs, GetArgs, LookupArgs, PutArgs};
-pub use ls::LsArgs;
+pub use cluster::refuse_master_flag;
+pub use job::JobCommand;
 pub use minio::MinioArgs;
-pub use offline::{CheckArgs, ExportArgs, ImportEcArgs};
-pub use restore::RestoreDataArgs;
-pub use runtime::{run_interruptible, run_with_signals};
+pub use output::say::{PrintError, verbatim as print_verbatim};
 pub use s3::{S3GatewayArgs, print_env_failure};
-pub use status::StatusArgs;
-pub use undelete::UndeleteArgs;
 pub use volume::VolumeArgs;

@@ -10,7 +10,7 @@ use dulse_shared::{
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
-use crate::runtime::SIGPIPE;
+use crate::output::say::CLOSED_PIPE;
 
 /// Draws a bar for each step, and prints notices.
 #[derive(Default)]
@@ -45,8 +45,7 @@ pub(crate) fn failure(error: ClientError, advice: &str) -> Exit {
             Exit::Failed(format!("{consequence}: {advice}"))
         }
         ClientError::Sink { name, source } => match source.kind() {
-            // The reader has closed the pipe, as `head` does.
-            ErrorKind::BrokenPipe => Exit::Interrupted(SIGPIPE),
+            ErrorKind::BrokenPipe => CLOSED_PIPE,
             ErrorKind::StorageFull => Exit::Failed(format!(
                 "cannot write {name}: {source}: free some space for the output, or set TMPDIR to another disk"
             )),

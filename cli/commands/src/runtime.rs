@@ -1,19 +1,22 @@
-//! Runs a command that is a client of a cluster, and turns its outcome into an exit status.
-
-use std::io::ErrorKind;
+//! Runs a command that is a client of a cluster, until it ends or a signal stops it.
 
 use dulse_cli_roles::command_log;
-use dulse_client::ClientError;
-use dulse_shared::process::{Exit, Signals, one_line};
+use dulse_shared::{
+    net::peer::connect_patiently,
+    process::{Exit, Signals},
+};
 
-use crate::calls::Outcome;
-
-/// The number of SIGPIPE, the signal that ends other programs when their output is closed.
-pub(super) const SIGPIPE: i32 = 13;
+/// Like [`run_interruptible`], for a long command, which gives each connection more time.
+pub(crate) fn run_patiently(command: impl Future<Output = Result<(), Exit>>) -> Result<(), Exit> {
+    connect_patiently();
+    run_interruptible(command)
+}
 
 /// Runs a command until it ends or a signal arrives. A signal drops the command's future, which
 /// removes its unfinished files.
-pub fn run_interruptible(command: impl Future<Output = Result<(), Exit>>) -> Result<(), Exit> {
+pub(crate) fn run_interruptible(
+    command: impl Future<Output = Result<(), Exit>>,
+) -> Result<(), Exit> {
     run_with_signals(async |mut signals| {
         tokio::select! {
             outcome = command => outcome,
@@ -24,7 +27,7 @@ pub fn run_interruptible(command: impl Future<Output = Result<(), Exit>>) -> Res
 
 /// Runs a command that handles signals itself, on a single-threaded runtime, which is enough for a
 /// client.
-pub fn run_with_signals(
+pub(crate) fn run_with_signals(
     command: impl AsyncFnOnce(Signals) -> Result<(), Exit>,
 ) -> Result<(), Exit> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -38,14 +41,7 @@ pub fn run_with_signals(
     outcome
 }
 
-pub(super) fn to_exit(outcome: Result<Outcome, ClientError>) -> Result<(), Exit> {
-    match outcome {
-        Ok(Outcome::Done) => Ok(()),
-        Ok(Outcome::Partial) => Err(Exit::Reported),
-        // The reader has closed the pipe, as `head` does.
-        Err(ClientError::Sink { source, .. }) if source.kind() == ErrorKind::BrokenPipe => {
-            Err(Exit::Interrupted(SIGPIPE))
-        }
-        Err(error) => Err(Exit::Failed(one_line(&error))),
-    }
+/// The end of a command that has already reported each of its failures.
+pub(crate) fn succeed_if(is_complete: bool) -> Result<(), Exit> {
+    if is_complete { Ok(()) } else { Err(Exit::Reported) }
 }

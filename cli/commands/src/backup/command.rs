@@ -11,7 +11,6 @@ use super::{
     serve::ServeArgs,
     verify::VerifyArgs,
 };
-use crate::runtime::to_exit;
 
 /// Create, verify and serve backups, or restore a whole cluster.
 ///
@@ -31,15 +30,15 @@ pub enum BackupCommand {
 }
 
 impl BackupCommand {
-    pub async fn run(self) -> Result<(), Exit> {
-        to_exit(Ok(match self {
-            Self::Create(args) => args.run().await?,
-            Self::Generations(args) => args.run()?,
-            Self::Verify(args) => args.run().await?,
-            Self::Serve(args) => args.run().await?,
-            Self::RestoreCluster(args) => args.run().await?,
-            Self::Mirror(args) => args.run().await?,
-            Self::Retire(args) => args.run().await?,
-        }))
+    pub(crate) async fn run(self) -> Result<(), Exit> {
+        match self {
+            Self::Create(args) => args.run().await,
+            Self::Generations(args) => args.run(),
+            Self::Verify(args) => args.run().await,
+            Self::Serve(args) => args.run().await,
+            Self::RestoreCluster(args) => args.run().await,
+            Self::Mirror(args) => args.run().await,
+            Self::Retire(args) => args.run().await,
+        }
     }
 }

@@ -1,14 +1,13 @@
 //! `dulse backup create`, which updates a backup directory once.
 
 use std::{
-    io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use clap::Args;
 use dulse_backup::{
-    directory::BackupWriter,
+    directory::{BackupWriter, CopySummary, Manifest},
     rounds::{LossArgs, OUTDATED, Published, RetentionArgs, Rounds, remind_of_master_key},
 };
 use dulse_cli_roles::flags::{S3AdminArgs, parse_interval};
@@ -16,13 +15,13 @@ use dulse_client::Client;
 use dulse_shared::{
     clock::Clock,
     eprintln,
+    plural::counted,
     process::{Exit, failed, restrict_file_permissions},
-    terminal::escaped,
     wire::status::{DestinationKind, DestinationReport},
 };
 
 use super::{destination, reporter::Reporter, run_record::StatusRecord};
-use crate::calls::{Outcome, report_backup};
+use crate::output::say;
 
 /// Back up the running cluster into a directory.
 ///
@@ -53,7 +52,7 @@ pub struct BackupArgs {
 }
 
 impl BackupArgs {
-    pub async fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         self.retention.validate()?;
         restrict_file_permissions();
         let client = self.admin.cluster.connect()?;
@@ -64,7 +63,8 @@ impl BackupArgs {
         reporter.started(self.max_age).await;
         let result = self.back_up(&client, &mut reporter).await;
         match &result {
-            Ok(_) => {}
+            // The run has already reported its end.
+            Ok(()) | Err(Exit::Reported) => {}
             Err(Exit::Failed(error)) => reporter.failed(error).await,
             // A usage error's message may quote a password.
             Err(_) => reporter.failed("a setting is invalid: see the command's output").await,
@@ -74,7 +74,7 @@ impl BackupArgs {
 
     /// Runs the backup. If it publishes a generation, complete or not, it reports that to the
     /// masters. The caller reports errors.
-    async fn back_up(&self, client: &Client, reporter: &mut Reporter) -> Result<Outcome, Exit> {
+    async fn back_up(&self, client: &Client, reporter: &mut Reporter) -> Result<(), Exit> {
         destination::refuse_remote(&self.dir)?;
         destination::refuse_unmounted(&self.dir)?;
         let catalog = self.admin.catalog()?;
@@ -93,20 +93,20 @@ impl BackupArgs {
         }
         let published = rounds.finish(writer).await?;
         reporter.published(&self.dir, &published);
-        self.print(&published)?;
+        self.print(&published);
         if let Some(shortfall) = published.shortfall() {
             reporter.failed(&shortfall).await;
-            return Ok(Outcome::Partial);
+            return Err(Exit::Reported);
         }
         reporter.completed(Clock::System.since(begun)).await;
-        Ok(Outcome::Done)
+        Ok(())
     }
 
-    fn print(&self, published: &Published) -> Result<(), Exit> {
-        report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
+    /// The backup is published, whether or not its log can be written.
+    fn print(&self, published: &Published) {
+        print_summary(&self.dir, &published.manifest, published.summary);
         if let Some(note) = published.retention_note() {
-            // The backup is published, whether or not its log can be written.
-            drop(writeln!(io::stdout(), "{}", escaped(note)));
+            say::log(&note);
         } else {
             eprintln!(
                 "note: {} keeps only the latest backup, so the next run also applies a mistaken delete; \
@@ -118,6 +118,35 @@ impl BackupArgs {
         if published.is_outdated {
             eprintln!("{OUTDATED}");
         }
-        Ok(())
+    }
+}
+
+/// Prints a summary of a published backup, and warns of anything that is missing from it.
+fn print_summary(dir: &Path, manifest: &Manifest, summary: CopySummary) {
+    let CopySummary { total, copied, retained, failed, .. } = summary;
+    let dir = dir.display();
+    say::log(&format!(
+        "{dir} has {}, {copied} of them copied in this run",
+        counted(total, "volume")
+    ));
+    if retained > 0 {
+        say::log(&format!("{retained} of them are no longer in the cluster, and stay in {dir}"));
+    }
+    if let Some(catalog) = manifest.catalog {
+        let rows = catalog.rows;
+        let references = catalog.references;
+        say::log(&format!("its S3 catalog has {rows} rows, which reference {references} needles"));
+    }
+    if failed > 0 {
+        eprintln!(
+            "the backup is incomplete for {}: see the messages above and `dulse status`, then try \
+             again",
+            counted(failed, "volume")
+        );
+    }
+    if manifest.lacks_catalog() {
+        eprintln!(
+            "the backup has no S3 catalog: it cannot restore access keys, ACLs, locks or bucket settings"
+        );
     }
 }

@@ -9,14 +9,14 @@ use dulse_backup::{
 };
 use dulse_cli_roles::flags::OutputArgs;
 use dulse_shared::{
-    eprintln, println,
+    eprintln,
     process::{Exit, failed},
     size::ByteSize,
     terminal::escaped,
     timestamp::time_text,
 };
 
-use crate::calls::{Outcome, add_table};
+use crate::output::{add_table, say};
 
 /// List the generations of a backup, with the space that each uses exclusively.
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub struct GenerationsArgs {
 }
 
 impl GenerationsArgs {
-    pub fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) fn run(&self) -> Result<(), Exit> {
         prepare_to_read(&self.dir)?;
         if !self.forget.is_empty() {
             forget_generations(&self.dir, &self.forget).map_err(failed)?;
@@ -44,12 +44,8 @@ impl GenerationsArgs {
             }
         }
         let listing = Listing::read(&self.dir).map_err(failed)?;
-        if self.output.json {
-            println!("{}", serde_json::to_string(&listing).map_err(failed)?);
-        } else {
-            self.describe(&listing).lines().for_each(|line| println!("{line}"));
-        }
-        Ok(Outcome::Done)
+        say::result(self.output.json, &listing, self.describe(&listing).trim_end())?;
+        Ok(())
     }
 
     fn describe(&self, listing: &Listing) -> String {

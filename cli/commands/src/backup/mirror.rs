@@ -4,7 +4,7 @@
 
 use std::{
     collections::BTreeSet,
-    io::{self, Write},
+    io,
     path::{self, PathBuf},
     time::Duration,
 };
@@ -22,10 +22,8 @@ use dulse_shared::{
     disk::DiskFailure,
     eprintln, platform,
     plural::counted,
-    println,
     process::{Exit, failed, restrict_file_permissions},
     size::ByteSize,
-    terminal::escaped,
     wire::{
         mirror::MirrorEvent,
         status::{DestinationKind, DestinationReport},
@@ -34,7 +32,7 @@ use dulse_shared::{
 use tokio::time::sleep;
 
 use super::{destination, reporter::Reporter, run_record::StatusRecord};
-use crate::calls::Outcome;
+use crate::output::say;
 
 /// The minimum pause between rounds, because garbage collection runs only during that pause.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -108,7 +106,7 @@ struct Mirror<'a> {
 }
 
 impl MirrorArgs {
-    pub async fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         self.validate()?;
         self.retention.validate()?;
         destination::refuse_remote(&self.dir)?;
@@ -127,7 +125,7 @@ impl MirrorArgs {
         };
         loop {
             match mirror.round().await {
-                Ok(()) if self.once => return Ok(Outcome::Done),
+                Ok(()) if self.once => return Ok(()),
                 Ok(()) => {}
                 Err(RoundFailure::Final(exit)) => return Err(exit),
                 Err(RoundFailure::Passing(error)) if self.once => return Err(Exit::Failed(error)),
@@ -284,16 +282,16 @@ fn print_round(published: &Published, took: Duration) {
     }
     line.extend(published.retention_note().map(|note| format!("; {note}")));
     // A log that cannot be written must not stop the mirror.
-    drop(writeln!(io::stdout(), "{}", escaped(line)));
+    say::log(&line);
 }
 
 impl ForgetMirrorArgs {
-    pub async fn run(self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
         let report =
             DestinationReport::new(self.name, DestinationKind::default(), MirrorEvent::Forgotten);
         report_mirror(&self.admin.connect()?, &report).await.map_err(failed)?;
-        println!("{} is no longer listed, unless it runs again", report.name);
-        Ok(Outcome::Done)
+        say::line(&format!("{} is no longer listed, unless it runs again", report.name))?;
+        Ok(())
     }
 }
 

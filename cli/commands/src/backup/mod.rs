@@ -13,5 +13,5 @@ mod serve;
 mod upload;
 mod verify;
 
-pub use command::BackupCommand;
+pub(crate) use command::BackupCommand;
 pub(crate) use restore_volume::RestoreVolumeArgs;

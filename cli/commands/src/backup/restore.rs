@@ -21,14 +21,13 @@ use dulse_client::Client;
 use dulse_shared::{
     eprintln,
     id::ReplicaPlacement,
-    println,
     process::{Exit, failed},
     wire::RestoreVolume,
 };
 use tokio::task::spawn_blocking;
 
 use super::upload::{request_with, send_files, verified_files};
-use crate::calls::Outcome;
+use crate::{output::say, runtime::succeed_if};
 
 /// Restore a backup into a new, empty cluster.
 ///
@@ -57,7 +56,7 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub async fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         let generation = self.generation.open(&self.dir)?;
         let contents = self.contents(&generation)?;
         let mut gaps = contents.gaps();
@@ -77,10 +76,10 @@ impl RestoreArgs {
         restore.begin().await?;
         if !restore.disables_lifecycle {
             for rules in &rules {
-                println!(
+                say::log(&format!(
                     "{rules} will be enabled again; if they are the mistake, restore with `--at {}`",
                     generation.number
-                );
+                ));
             }
         }
         for upload in uploads {
@@ -91,25 +90,27 @@ impl RestoreArgs {
         }
         let own_keys = announced("restore a backup", restore.import().complete()).await?;
         if own_keys > 0 {
-            println!(
+            say::log(&format!(
                 "the backup's access keys have replaced the {own_keys} that this cluster had: run `dulse s3 env` again"
-            );
+            ));
         }
         if restore.manifest.catalog.is_some() {
             let orphans = quarantine_orphans(&self.data).await?;
             if orphans > 0 {
-                println!("{orphans} needles that the catalog does not reference were quarantined");
+                say::log(&format!(
+                    "{orphans} needles that the catalog does not reference were quarantined"
+                ));
             }
         }
-        println!("{} is restored, with {} volumes", self.dir.display(), ids.len());
+        say::log(&format!("{} is restored, with {} volumes", self.dir.display(), ids.len()));
         if let Some(note) = deleted {
-            println!("{note}: `dulse volume restore ID --from DIR` brings one back");
+            say::log(&format!("{note}: `dulse volume restore ID --from DIR` brings one back"));
         }
         if restore.disables_lifecycle {
             report_disabled(&rules, &restore).await?;
         }
         gaps.iter().for_each(|gap| eprintln!("{gap}"));
-        Ok(if gaps.is_empty() { Outcome::Done } else { Outcome::Partial })
+        succeed_if(gaps.is_empty())
     }
 
     /// Opens what the generation has to restore. Without `--may-lose`, refuses any damage that is
@@ -234,11 +235,13 @@ fn refusal(error: io::Error) -> Exit {
 async fn report_disabled(all_rules: &[EnabledRules], restore: &Restore) -> Result<(), Exit> {
     for rules in all_rules {
         if rules.are_enabled_in(restore.import().catalog).await? {
-            println!(
+            say::log(&format!(
                 "{rules} are enabled, because an earlier run had restored them: review them now"
-            );
+            ));
         } else {
-            println!("{rules} were disabled: review them, and enable those that are right");
+            say::log(&format!(
+                "{rules} were disabled: review them, and enable those that are right"
+            ));
         }
     }
     Ok(())

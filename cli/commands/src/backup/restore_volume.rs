@@ -13,14 +13,13 @@ use dulse_client::Client;
 use dulse_shared::{
     eprintln,
     id::VolumeId,
-    println,
     process::Exit,
     shell::ShellCommand,
     wire::{RestoreTarget, RestoreVolume},
 };
 
 use super::upload::{request_for, send_volume};
-use crate::calls::Outcome;
+use crate::{output::say, runtime::succeed_if};
 
 /// Restore lost or deleted volumes from a backup.
 ///
@@ -55,7 +54,7 @@ fn parse_id(text: &str) -> Result<VolumeId, String> {
 }
 
 impl RestoreVolumeArgs {
-    pub async fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         let generation = self.generation.open(&self.from)?;
         let volumes = self.volumes.iter().map(|id| self.entry_of(&generation, *id));
         let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
@@ -66,7 +65,7 @@ impl RestoreVolumeArgs {
         for volume in volumes {
             is_complete &= self.restore_volume(&client, &generation, volume).await?;
         }
-        Ok(if is_complete { Outcome::Done } else { Outcome::Partial })
+        succeed_if(is_complete)
     }
 
     fn entry_of<'a>(
@@ -100,12 +99,12 @@ impl RestoreVolumeArgs {
             }
         };
         await_served(client, id).await?;
-        println!("volume {id} is restored on {url}");
+        say::log(&format!("volume {id} is restored on {url}"));
         if generation.manifest.failed_volumes.contains(&id) {
             eprintln!("volume {id} is older than the rest of the backup, or corrupt");
         }
         if volume.collection.is_s3() {
-            println!("run `dulse s3 check --quarantine` for objects that changed since the backup");
+            say::log("run `dulse s3 check --quarantine` for objects that changed since the backup");
         }
         Ok(true)
     }

@@ -2,10 +2,10 @@
 //! it.
 
 use std::{
-    fs::{File, Permissions},
+    fs::Permissions,
     io::{self, Write},
     net::SocketAddr,
-    os::{fd::AsFd, unix::fs::PermissionsExt},
+    os::unix::fs::PermissionsExt,
     path::PathBuf,
 };
 
@@ -29,7 +29,7 @@ use dulse_shared::{
 };
 use tokio::task::spawn_blocking;
 
-use crate::calls::Outcome;
+use crate::output::say;
 
 const OWNER_ONLY: u32 = 0o600;
 
@@ -60,7 +60,7 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
-    pub async fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         let key_file = self.key_file.read()?;
         let generation = self.generation.open(&self.dir)?;
         let port =
@@ -88,13 +88,13 @@ impl ServeArgs {
 /// file, it is first made readable only by its owner. The text is written at once, so a script that
 /// sees the first line sees them all.
 fn print_privately(text: &str) -> io::Result<()> {
-    let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let mut output = say::stdout_file()?;
     if output.metadata()?.is_file()
         && let Err(error) = output.set_permissions(Permissions::from_mode(OWNER_ONLY))
     {
         eprintln!("warning: other users may be able to read the key in the output file: {error}");
     }
-    io::stdout().write_all(text.as_bytes())
+    output.write_all(text.as_bytes())
 }
 
 /// Formats the address and the key as shell exports.

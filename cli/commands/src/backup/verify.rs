@@ -9,14 +9,17 @@ use clap::Args;
 use dulse_backup::rounds::{Verification, prepare_to_read, require_inventory};
 use dulse_cli_roles::flags::{AdminArgs, OutputArgs};
 use dulse_shared::{
-    eprintln, println,
+    eprintln,
     process::{Exit, failed},
     shell::ShellCommand,
 };
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{reporter::Reporter, run_record::RunRecord};
-use crate::calls::Outcome;
+use crate::{
+    output::say::{self, PrintError},
+    runtime::succeed_if,
+};
 
 /// How long to try to reach the cluster. It may be gone, as before a restore.
 const REPORT_LIMIT: Duration = Duration::from_secs(15);
@@ -40,7 +43,7 @@ pub struct VerifyArgs {
 }
 
 impl VerifyArgs {
-    pub async fn run(&self) -> Result<Outcome, Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         prepare_to_read(&self.dir)?;
         let dir = self.dir.clone();
         let verified = spawn_blocking(move || Verification::run(&dir)).await.map_err(failed)?;
@@ -52,11 +55,8 @@ impl VerifyArgs {
             }
         };
         let noted = damage.save(&self.dir);
-        if self.output.json {
-            println!("{}", serde_json::to_string(&report).map_err(failed)?);
-        } else {
-            print(&report, &self.dir);
-        }
+        // Damage is reported to the cluster even if it cannot be printed.
+        let printed = if self.output.json { say::json(&report) } else { print(&report, &self.dir) };
         match noted {
             Ok(()) if damage.needs_repair() => {
                 eprintln!("the next backup run copies the damaged files again");
@@ -85,7 +85,8 @@ impl VerifyArgs {
             );
             self.report(error, damage.needs_repair()).await;
         }
-        Ok(if report.findings.is_empty() { Outcome::Done } else { Outcome::Partial })
+        printed?;
+        succeed_if(report.findings.is_empty())
     }
 
     /// Shows a failure in the status of the cluster that this user backs up into the directory.
@@ -114,24 +115,30 @@ impl VerifyArgs {
     }
 }
 
-fn print(report: &Verification, dir: &Path) {
+fn print(report: &Verification, dir: &Path) -> Result<(), PrintError> {
     let Verification { volumes, needles, references, findings, generations, .. } = report;
     for finding in findings {
-        println!("{finding}");
+        say::line(&finding.to_string())?;
     }
     if report.accepted_missing > 0 {
-        println!("{} needles are missing, whose loss was accepted", report.accepted_missing);
+        say::line(&format!(
+            "{} needles are missing, whose loss was accepted",
+            report.accepted_missing
+        ))?;
     }
     if *generations > 1 {
         let incomplete = match report.incomplete_generations.len() {
             0 => String::new(),
             count => format!("; {count} of the older ones come from incomplete runs"),
         };
-        println!("{generations} generations were verified{incomplete}");
+        say::line(&format!("{generations} generations were verified{incomplete}"))?;
     }
     let catalog = report.catalog_rows.map_or("no S3 catalog".to_owned(), |rows| {
         format!("{rows} catalog rows, {references} references")
     });
     let verdict = if findings.is_empty() { "intact" } else { "damaged or incomplete" };
-    println!("{}: {volumes} volumes, {needles} needles, {catalog}: {verdict}", dir.display());
+    say::line(&format!(
+        "{}: {volumes} volumes, {needles} needles, {catalog}: {verdict}",
+        dir.display()
+    ))
 }

@@ -16,21 +16,22 @@ use crate::{
     s3::{await_first_key, find_endpoint, find_full_access_key},
 };
 
-pub fn run(args: &BenchmarkArgs) -> Result<(), Exit> {
-    let plan = args.plan()?;
-    raise_open_files();
-    // One thread would limit the measured throughput.
-    let runtime = Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Exit::Failed(format!("cannot start the async I/O runtime: {error}")))?;
-    let run_name = format!("dulse-benchmark-{:016x}", rand::random::<u64>());
-    if args.s3 {
-        let target = runtime.block_on(s3_target(args, run_name))?;
-        measure_s3(runtime, target, plan, args.output.json)
-    } else {
-        let target = FidTarget::new(args.admin.connect()?, args.assign_options()?, &run_name);
-        measure_fids(runtime, target, plan, args.output.json)
+impl BenchmarkArgs {
+    pub(crate) fn run(&self) -> Result<(), Exit> {
+        let plan = self.plan()?;
+        raise_open_files();
+        // One thread would limit the measured throughput.
+        let runtime = Builder::new_multi_thread().enable_all().build().map_err(|error| {
+            Exit::Failed(format!("cannot start the async I/O runtime: {error}"))
+        })?;
+        let run_name = format!("dulse-benchmark-{:016x}", rand::random::<u64>());
+        if self.s3 {
+            let target = runtime.block_on(s3_target(self, run_name))?;
+            measure_s3(runtime, target, plan, self.output.json)
+        } else {
+            let target = FidTarget::new(self.admin.connect()?, self.assign_options()?, &run_name);
+            measure_fids(runtime, target, plan, self.output.json)
+        }
     }
 }
 

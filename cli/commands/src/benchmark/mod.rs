@@ -7,4 +7,4 @@
 mod args;
 mod command;
 
-pub use self::{args::BenchmarkArgs, command::run};
+pub(crate) use args::BenchmarkArgs;

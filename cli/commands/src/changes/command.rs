@@ -6,8 +6,8 @@ use clap::Args;
 use dulse_cli_roles::flags::{ChangesTokenArgs, ClientArgs, parse_duration};
 use dulse_shared::process::Exit;
 
-use super::runtime::SIGPIPE;
-use crate::calls::{self, ChangesRequest};
+use super::follower::{ChangesRequest, changes};
+use crate::output::say::CLOSED_PIPE;
 
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -35,20 +35,15 @@ pub struct ChangesArgs {
 }
 
 impl ChangesArgs {
-    pub async fn run(self) -> Result<(), Exit> {
-        let mut request = ChangesRequest {
-            token: self.token.read()?.ok_or_else(|| {
-                Exit::Usage("the change feed needs its token: pass --changes-token-file".to_owned())
-            })?,
-            ..ChangesRequest::default()
-        };
-        (request.cursor_file, request.once) = (self.cursor_file, self.once);
-        request.interval = self.interval;
-        calls::changes(&self.master.connect(None)?, &request).await.map_err(|error| {
-            match error.kind() {
-                ErrorKind::BrokenPipe => Exit::Interrupted(SIGPIPE),
-                _ => Exit::Failed(error.to_string()),
-            }
+    pub(crate) async fn run(self) -> Result<(), Exit> {
+        let token = self.token.read()?.ok_or_else(|| {
+            Exit::Usage("the change feed needs its token: pass --changes-token-file".to_owned())
+        })?;
+        let Self { cursor_file, interval, once, .. } = self;
+        let request = ChangesRequest { token, cursor_file, interval, once };
+        changes(&self.master.connect(None)?, &request).await.map_err(|error| match error.kind() {
+            ErrorKind::BrokenPipe => CLOSED_PIPE,
+            _ => Exit::Failed(error.to_string()),
         })
     }
 }

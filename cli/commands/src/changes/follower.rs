@@ -11,7 +11,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fs::File,
     io::{self, Write},
-    os::{fd::AsFd, unix::fs::FileExt},
+    os::unix::fs::FileExt,
     path::PathBuf,
     time::Duration,
 };
@@ -26,6 +26,7 @@ use super::{
     cursor_file::{CursorFile, Cursors},
     feed::{Feed, FeedError, ListedVolume, Page},
 };
+use crate::output::say;
 
 /// The maximum number of pages to read from one volume in a polling round. This bounds what a
 /// restart repeats, and how long one volume's backlog delays the changes of the others.
@@ -40,22 +41,21 @@ const MAX_REQUESTS: usize = 256;
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The arguments of [`changes`].
-#[derive(Clone, Default)]
-pub struct ChangesRequest {
+pub(super) struct ChangesRequest {
     /// The token that the volume servers read from their `--changes-token-file`.
-    pub token: String,
+    pub(super) token: String,
     /// The file that keeps the cursors between runs. Without one, every run begins by listing all
     /// files.
-    pub cursor_file: Option<PathBuf>,
+    pub(super) cursor_file: Option<PathBuf>,
     /// The pause between two polls of all volumes.
-    pub interval: Duration,
+    pub(super) interval: Duration,
     /// Whether to return once each volume has been read to its end.
-    pub once: bool,
+    pub(super) once: bool,
 }
 
 /// Follows the change feeds of all volumes, and prints the uploads and deletes of files that are
 /// stored by fid.
-pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()> {
+pub(super) async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()> {
     let about_file = |error| io::Error::other(format!("cannot use the cursor file: {error}"));
     let file =
         request.cursor_file.as_deref().map(CursorFile::open).transpose().map_err(about_file)?;
@@ -99,7 +99,7 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
 /// Opens stdout, and ends its last line if it is a file that lacks the final newline. A crash or a
 /// full disk can leave half a line, which must not corrupt the next one.
 fn open_output() -> io::Result<File> {
-    let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let mut output = say::stdout_file()?;
     let metadata = output.metadata()?;
     if metadata.is_file() && metadata.len() > 0 {
         let mut last = [0];

@@ -1,7 +1,8 @@
 //! `dulse changes`: follows the change feeds of all volumes.
 
+mod command;
 mod cursor_file;
 mod feed;
 mod follower;
 
-pub use follower::{ChangesRequest, changes};
+pub(crate) use command::ChangesArgs;

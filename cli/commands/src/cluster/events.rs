@@ -2,11 +2,19 @@
 
 use std::time::Duration;
 
+use clap::Args;
+use dulse_cli_roles::flags::{ClientArgs, OutputArgs};
 use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::terminal::escaped;
+use dulse_shared::{
+    process::{Exit, failed},
+    terminal::escaped,
+};
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, say, utc::to_second};
+use crate::output::{
+    say::{self, PrintError},
+    utc::to_second,
+};
 
 /// The polling interval when following events.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -25,23 +33,36 @@ struct ListedEvent {
     text: String,
 }
 
-/// Prints the events that a master retains. With `follow`, keeps polling for new ones until interrupted.
-pub async fn cluster_events(
-    client: &Client,
+/// Show cluster events: servers joining and leaving, elections and volume changes.
+#[derive(Debug, Args)]
+#[command(
+    before_help = "Examples:\n  dulse cluster events\n  dulse cluster events --follow --json"
+)]
+pub struct EventsArgs {
+    /// Keep printing new events.
+    #[arg(long, short)]
     follow: bool,
-    json: bool,
-) -> Result<Outcome, ClientError> {
-    let mut seen_ms = 0;
-    let mut told = fetch(client, seen_ms).await?;
-    loop {
-        for event in &told.events {
-            print(event, json)?;
-            seen_ms = event.at_ms;
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl EventsArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let client = self.master.connect(None)?;
+        let mut seen_ms = 0;
+        let mut told = fetch(&client, seen_ms).await.map_err(failed)?;
+        loop {
+            for event in &told.events {
+                print(event, self.output.json)?;
+                seen_ms = event.at_ms;
+            }
+            if !self.follow {
+                return Ok(());
+            }
+            told = next(&client, seen_ms).await;
         }
-        if !follow {
-            return Ok(Outcome::Done);
-        }
-        told = next(client, seen_ms).await;
     }
 }
 
@@ -65,7 +86,7 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
     }
 }
 
-fn print(event: &ListedEvent, json: bool) -> Result<(), ClientError> {
+fn print(event: &ListedEvent, json: bool) -> Result<(), PrintError> {
     let at = to_second(event.at_ms / 1_000).unwrap_or_default();
     say::result(
         json,

@@ -17,6 +17,8 @@ use dulse_shared::{
     terminal::escaped,
 };
 
+use crate::output::say;
+
 /// The mode of the secret's file: readable and writable only by its owner.
 const MODE: u32 = 0o600;
 
@@ -35,7 +37,7 @@ pub struct NewSecretArgs {
 
 impl NewSecretArgs {
     /// Writes the secret's file, and prints instructions for distributing it.
-    pub fn run(&self) -> Result<(), Exit> {
+    pub(crate) fn run(&self) -> Result<(), Exit> {
         let secret = ClusterSecret::generate().map_err(failed)?;
         let path = escaped(self.file.display());
         let option = ShellCommand::only_option("--cluster-secret-file", &self.file);
@@ -47,7 +49,7 @@ impl NewSecretArgs {
              and start each one with {option}\n"
         );
         // The file was written, so a closed stdout is not a failure.
-        let _ = io::stdout().write_all(text.as_bytes());
+        drop(say::verbatim(&text));
         Ok(())
     }
 

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use clap::Args;
+use dulse_cli_roles::flags::{ClientArgs, parse_interval};
 use dulse_client::{
     admin::cluster_health::{self, ClusterHealth, Finding},
-    error::ClientError,
     files::client::Client,
 };
 use dulse_shared::{
     eprintln,
+    process::Exit,
     wire::{FindingCode, status::HealthState},
 };
 use tokio::time::Instant;
-
-use super::Outcome;
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -23,19 +23,45 @@ const QUIET: Duration = Duration::from_secs(15);
 /// The pause between two messages that differ only in their details, such as the bytes left.
 const DETAIL_PAUSE: Duration = Duration::from_secs(10);
 
+/// Wait until the cluster has a leader, or is healthy.
+///
+/// Exit code 1 on timeout.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse cluster wait --healthy --servers 3 --timeout 60s")]
+pub struct WaitArgs {
+    /// Wait until the cluster is healthy.
+    #[arg(long)]
+    healthy: bool,
+    /// Wait until at least N volume servers are connected.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    servers: usize,
+    /// Maximum time to wait.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_interval)]
+    timeout: Duration,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl WaitArgs {
+    pub(super) async fn run(self) -> Result<(), Exit> {
+        let Self { healthy, servers, timeout, master } = self;
+        wait(&master.connect(None)?, Wanted { healthy, servers, timeout }).await
+    }
+}
+
 /// The readiness conditions, in addition to an elected leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Wanted {
+struct Wanted {
     /// Whether the verdict must be `healthy`.
-    pub healthy: bool,
+    healthy: bool,
     /// The minimum number of connected volume servers.
-    pub servers: usize,
+    servers: usize,
     /// The maximum time to wait.
-    pub timeout: Duration,
+    timeout: Duration,
 }
 
 /// Waits until the cluster is ready, and prints the unmet conditions to stderr whenever they change.
-pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, ClientError> {
+async fn wait(client: &Client, wanted: Wanted) -> Result<(), Exit> {
     let began = Instant::now();
     let until = began + wanted.timeout;
     let mut unmet = Unmet::silence("no master has responded yet".to_owned());
@@ -51,7 +77,7 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
         }
         if unmet.brief.is_empty() {
             eprintln!("the cluster is ready");
-            return Ok(Outcome::Done);
+            return Ok(());
         }
         let next = Instant::now() + PAUSE;
         if next >= until {
@@ -59,7 +85,7 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
                 "error: the cluster was not ready within {:?}: {}",
                 wanted.timeout, unmet.full
             );
-            return Ok(Outcome::Partial);
+            return Err(Exit::Reported);
         }
         let progress = if began.elapsed() < QUIET { &unmet.brief } else { &unmet.full };
         if *progress != told && (unmet.brief != told_brief || told_at.elapsed() >= DETAIL_PAUSE) {

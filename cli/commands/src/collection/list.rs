@@ -1,10 +1,15 @@
 //! `dulse collection list`: all collections with their sizes, and the trash.
 
-use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::{plural::counted, size::ByteSize};
+use clap::Args;
+use dulse_cli_roles::flags::{ClientArgs, OutputArgs};
+use dulse_shared::{
+    plural::counted,
+    process::{Exit, failed},
+    size::ByteSize,
+};
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, say, table::add_table};
+use crate::output::{add_table, say};
 
 #[derive(Serialize, Deserialize)]
 struct CollectionList {
@@ -25,19 +30,33 @@ struct Collection {
     garbage_bytes: u64,
 }
 
-/// Prints the collections. Their sizes count one replica of each volume.
-pub async fn list_collections(client: &Client, json: bool) -> Result<Outcome, ClientError> {
-    let list: CollectionList = client.fetch_from_master("/cluster/collections").await?;
-    let count = counted(list.collections.len(), "collection");
-    let mut text = format!("{count}, {} in the trash\n", ByteSize(list.trash_bytes));
-    let head = ["COLLECTION", "VOLUMES", "CODED", "NEEDLES", "LIVE", "GARBAGE", "REPLICATION"];
-    add_table(&mut text, head, list.collections.iter().map(row).collect());
-    say::result(json, &list, text.trim_end())?;
-    Ok(Outcome::Done)
+/// List the collections with their sizes, and the size of the trash.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse collection list --json")]
+pub struct ListArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl ListArgs {
+    /// Prints the collections. Their sizes count one replica of each volume.
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let client = self.master.connect(None)?;
+        let list: CollectionList =
+            client.fetch_from_master("/cluster/collections").await.map_err(failed)?;
+        let count = counted(list.collections.len(), "collection");
+        let mut text = format!("{count}, {} in the trash\n", ByteSize(list.trash_bytes));
+        let head = ["COLLECTION", "VOLUMES", "CODED", "NEEDLES", "LIVE", "GARBAGE", "REPLICATION"];
+        add_table(&mut text, head, list.collections.iter().map(row).collect());
+        say::result(self.output.json, &list, text.trim_end())?;
+        Ok(())
+    }
 }
 
 /// Returns a collection's name for display. The default collection is `''`, as on the command line.
-pub(super) fn label(name: &str) -> &str {
+pub(crate) fn label(name: &str) -> &str {
     if name.is_empty() { "''" } else { name }
 }
 

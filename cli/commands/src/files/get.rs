@@ -6,12 +6,13 @@
 use std::{
     fs::{File, Permissions},
     io::{self, Seek, Write},
-    os::fd::AsFd,
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
 };
 
+use clap::Args;
+use dulse_cli_roles::flags::{ClientArgs, parse_fid};
 use dulse_client::{
     error::{ClientError, ErrorKind},
     files::{client::Client, download::Download},
@@ -22,14 +23,17 @@ use dulse_shared::{
     disk::{self, PendingFile},
     id::Fid,
     platform,
-    process::{progress_bar::Bar, raise_open_files},
+    process::{Exit, Signals, one_line, progress_bar::Bar, raise_open_files},
 };
 use futures_util::{StreamExt, stream};
-
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::{Outcome, say};
+use super::safe_stop::run_to_safe_stop;
+use crate::{
+    output::say::{self, CLOSED_PIPE},
+    runtime::succeed_if,
+};
 
 /// The maximum number of concurrent downloads into a directory.
 const CONCURRENCY: usize = 32;
@@ -44,23 +48,55 @@ const MAX_SINGLE_SYNCS: usize = 16;
 
 static LARGE_TURN: Semaphore = Semaphore::const_new(1);
 
-/// The arguments of `dulse get`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct GetRequest {
-    /// The fids to download.
-    pub fids: Vec<Fid>,
-    /// The file to write, or a directory that gets one file per fid. `-` means stdout.
-    pub output: PathBuf,
+/// Download files by their fids.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse get 3,01637037d6 -o photo.jpg\n  \
+    dulse get 3,01637037d6 http://10.0.0.2:8080/4,02d6aab0c1 -o photos/\n  \
+    dulse get 3,01637037d6 | less")]
+pub struct GetArgs {
+    /// Fids to download, or the files' URLs.
+    #[arg(required = true, value_name = "FID|URL", value_parser = parse_fid)]
+    fids: Vec<Fid>,
+    /// Output file, written atomically, or a directory for files named by fid; - is standard output.
+    #[arg(short, long, value_name = "FILE", default_value = "-")]
+    output: PathBuf,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl GetArgs {
+    pub(crate) async fn run(&self, signals: Signals) -> Result<(), Exit> {
+        let client = self.master.connect_for_files()?;
+        if self.fids.len() > 1 && self.output != Path::new("-") && !self.output.is_dir() {
+            let reason = "--output must be an existing directory when downloading several files";
+            return Err(Exit::Usage(reason.to_owned()));
+        }
+        let get = async |interrupted: &_| {
+            succeed_if(get(&client, self, interrupted).await.map_err(to_exit)?)
+        };
+        run_to_safe_stop(signals, get, "the last downloads were discarded").await
+    }
+}
+
+fn to_exit(error: ClientError) -> Exit {
+    match error {
+        ClientError::Sink { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => {
+            CLOSED_PIPE
+        }
+        error => Exit::Failed(one_line(&error)),
+    }
 }
 
 /// Downloads needles, and stops at the first error or once `interrupted`. The files before it are kept.
-/// A needle that does not exist does not stop the downloads into a directory.
-pub async fn get(
+/// A needle that does not exist does not stop the downloads into a directory. Returns whether all
+/// needles existed.
+async fn get(
     client: &Client,
-    request: &GetRequest,
+    args: &GetArgs,
     interrupted: &CancellationToken,
-) -> Result<Outcome, ClientError> {
-    let GetRequest { fids, output } = request;
+) -> Result<bool, ClientError> {
+    let GetArgs { fids, output, .. } = args;
     let is_directory = output != Path::new("-") && output.is_dir();
     let fetch = async |fid: &Fid| {
         let file = if is_directory { output.join(fid.to_string()) } else { output.clone() };
@@ -96,7 +132,7 @@ pub async fn get(
             batch_start = Clock::System.boot();
         }
     }
-    commit(batch).map(|()| Outcome::of(is_complete))
+    commit(batch).map(|()| is_complete)
 }
 
 /// The number of files in a full batch. Each stays open, so they may take a quarter of the limit.
@@ -141,7 +177,7 @@ async fn fetch_one(
 ) -> Result<Option<Staged>, ClientError> {
     if output == Path::new("-") {
         // A file bypasses the buffering of stdout: the downloaded chunks are already large.
-        let stdout = io::stdout().as_fd().try_clone_to_owned().map(File::from);
+        let stdout = say::stdout_file();
         return fetch_directly(client, fid, Path::new("standard output"), stdout)
             .await
             .map(|()| None);

@@ -25,6 +25,7 @@ use super::{
     target::Target,
     workload::{Plan, Workload},
 };
+use crate::output::say::{self, PrintError};
 
 /// How long to wait for the runtime to shut down. Workers stop at their next await, so only a
 /// blocked DNS lookup takes longer.
@@ -68,9 +69,7 @@ fn measure<T: Target>(
             Err(Exit::Interrupted(signal))
         }
         (None, Some(error)) => Err(Exit::Failed(error)),
-        (None, None) => {
-            printed.map_err(|error| Exit::Failed(format!("cannot write standard output: {error}")))
-        }
+        (None, None) => printed.map_err(|error| Exit::Failed(error.to_string())),
     }
 }
 
@@ -102,17 +101,17 @@ async fn receive(signal: Option<&mut Signal>) -> Option<()> {
     signal?.recv().await
 }
 
-fn print(report: &Report, is_json: bool) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
+fn print(report: &Report, is_json: bool) -> Result<(), PrintError> {
     if is_json {
-        writeln!(stdout, "{}", serde_json::to_string(report)?)?;
-    } else if !report.phases.is_empty() {
-        write!(stdout, "{}", report.table())?;
+        say::json(report)
+    } else if report.phases.is_empty() {
+        Ok(())
+    } else {
+        say::verbatim(&report.table())
     }
-    stdout.flush()
 }
 
-/// Prints a line to stderr. Unlike `eprintln!`, this does not panic when the terminal is gone.
+/// Prints lines to stderr, unless the terminal is gone.
 fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{}", escaped_lines(line));
 }

@@ -8,7 +8,7 @@ use super::{
     target::{ObjectLocation, Target},
     workload::{MAX_OBJECTS, Workload},
 };
-use crate::calls::add_table;
+use crate::output::add_table;
 
 const COLUMNS: [&str; 11] =
     ["PHASE", "REQUESTS", "ERRORS", "REQ/S", "MB/S", "MIN", "P50", "P90", "P99", "P99.9", "MAX"];

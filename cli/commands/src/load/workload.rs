@@ -25,7 +25,7 @@ use super::{
     statistics::{Statistics, Summary},
     target::{Deletion, Target},
 };
-use crate::calls::RequestBar;
+use crate::output::RequestBar;
 
 /// The maximum number of objects in a run. This bounds memory, because tracking an object takes up
 /// to 24 bytes.

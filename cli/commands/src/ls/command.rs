@@ -58,7 +58,7 @@ pub struct LsArgs {
 }
 
 impl LsArgs {
-    pub async fn run(self) -> Result<(), Exit> {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
         require_order(self.since, self.until)?;
         let client = self.admin.connect()?;
         let display = Display::default();
@@ -120,11 +120,10 @@ async fn print<T: Send + 'static>(
     write: impl FnOnce(&mut Output) -> Result<T, ClientError> + Send + 'static,
 ) -> Result<T, Exit> {
     let printed = tokio::task::spawn_blocking(move || {
-        let mut output = Output::new(is_json);
+        let unwritable = |source| ClientError::Sink { name: "the listing".to_owned(), source };
+        let mut output = Output::new(is_json).map_err(unwritable)?;
         let written = write(&mut output);
-        output
-            .finish()
-            .map_err(|source| ClientError::Sink { name: "the listing".to_owned(), source })?;
+        output.finish().map_err(unwritable)?;
         written
     });
     printed.await.map_err(failed)?.map_err(to_exit)

@@ -3,4 +3,4 @@
 mod command;
 mod output;
 
-pub use command::LsArgs;
+pub(crate) use command::LsArgs;

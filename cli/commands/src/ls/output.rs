@@ -2,7 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, BufWriter, StdoutLock, Write},
+    fs::File,
+    io::{self, BufWriter, Write},
 };
 
 use dulse_client::{Difference, ListedFile};
@@ -10,10 +11,10 @@ use dulse_shared::{id::Fid, terminal::escaped, timestamp::time_text};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::time_range::wall_ms;
+use crate::{output::say, time_range::wall_ms};
 
 pub(super) struct Output {
-    stdout: BufWriter<StdoutLock<'static>>,
+    stdout: BufWriter<File>,
     is_json: bool,
 }
 
@@ -34,8 +35,8 @@ struct FileJson<'a> {
 }
 
 impl Output {
-    pub(super) fn new(is_json: bool) -> Self {
-        Self { stdout: BufWriter::new(io::stdout().lock()), is_json }
+    pub(super) fn new(is_json: bool) -> io::Result<Self> {
+        Ok(Self { stdout: BufWriter::new(say::stdout_file()?), is_json })
     }
 
     pub(super) fn difference(&mut self, difference: &Difference) -> io::Result<()> {

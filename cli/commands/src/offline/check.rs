@@ -6,8 +6,7 @@ use std::{path::PathBuf, sync::Arc};
 use clap::Args;
 use dulse_shared::{
     clock::Clock,
-    println,
-    process::{Exit, failed},
+    process::{Exit, failed, progress_bar::Bar},
 };
 use dulse_volume::{
     disk::{Disk, RealDisk},
@@ -19,7 +18,13 @@ use dulse_volume::{
 };
 use serde_json::{Value, json};
 
-use crate::calls::Bar;
+use crate::{
+    output::{
+        path_text,
+        say::{self, PrintError},
+    },
+    runtime::succeed_if,
+};
 
 /// Verify the volumes in the data directories of a stopped server.
 ///
@@ -69,7 +74,7 @@ impl CheckedDir {
 
 impl CheckArgs {
     /// Checks the directories and prints what was found.
-    pub fn run(&self) -> Result<(), Exit> {
+    pub(crate) fn run(&self) -> Result<(), Exit> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let mut total = 0;
         for dir in &self.dirs {
@@ -93,11 +98,11 @@ impl CheckArgs {
         }
         bar.clear();
         if self.json {
-            println!("{}", as_json(&reports));
+            say::json(&as_json(&reports))?;
         } else {
-            reports.iter().for_each(print);
+            reports.iter().try_for_each(print)?;
         }
-        if are_sound(&reports) { Ok(()) } else { Err(Exit::Reported) }
+        succeed_if(are_sound(&reports))
     }
 }
 
@@ -105,32 +110,35 @@ fn are_sound(reports: &[CheckedDir]) -> bool {
     reports.iter().all(|checked| checked.report.is_sound())
 }
 
-fn print(checked: &CheckedDir) {
+fn print(checked: &CheckedDir) -> Result<(), PrintError> {
     let report = &checked.report;
     let dir = report.dir.display();
     for finding in checked.repaired(None) {
-        println!("{dir}: repaired: {finding}");
+        say::line(&format!("{dir}: repaired: {finding}"))?;
     }
     for finding in &report.findings {
-        println!("{dir}: {finding}");
+        say::line(&format!("{dir}: {finding}"))?;
     }
     for volume in &report.volumes {
         let dat = volume.name.dat(&report.dir);
         for finding in checked.repaired(Some(volume)) {
-            println!("{}: repaired: {finding}", dat.display());
+            say::line(&format!("{}: repaired: {finding}", dat.display()))?;
         }
         for finding in volume.findings.as_slice() {
-            println!("{}: {finding}", dat.display());
+            say::line(&format!("{}: {finding}", dat.display()))?;
         }
         if volume.findings.more() > 0 {
-            println!("{}: and {} more", dat.display(), volume.findings.more());
+            say::line(&format!("{}: and {} more", dat.display(), volume.findings.more()))?;
         }
     }
     let needles: u64 = report.volumes.iter().map(|volume| volume.live_needles).sum();
     let verdict = if report.is_sound() { "no errors" } else { "errors found" };
     let shards =
         if checked.shards == 0 { String::new() } else { format!(", {} shards", checked.shards) };
-    println!("{dir}: {} volumes, {needles} live needles{shards}: {verdict}", report.volumes.len());
+    say::line(&format!(
+        "{dir}: {} volumes, {needles} live needles{shards}: {verdict}",
+        report.volumes.len()
+    ))
 }
 
 fn as_json(reports: &[CheckedDir]) -> Value {
@@ -140,7 +148,7 @@ fn as_json(reports: &[CheckedDir]) -> Value {
             let report = &checked.report;
             let volumes = report.volumes.iter().map(|volume| volume_as_json(checked, volume));
             json!({
-                "dir": report.dir.display().to_string(),
+                "dir": path_text(&report.dir),
                 "volumes": volumes.collect::<Vec<_>>(),
                 "findings": report.findings.iter().map(finding_as_json).collect::<Vec<_>>(),
                 "repaired": checked.repaired(None),

@@ -10,8 +10,7 @@ use dulse_shared::{
     clock::Clock,
     eprintln,
     id::{Collection, VolumeId},
-    println,
-    process::{Exit, failed, restrict_file_permissions},
+    process::{Exit, failed, progress_bar::Bar, restrict_file_permissions},
 };
 use dulse_volume::{
     disk::{Disk, RealDisk},
@@ -21,7 +20,7 @@ use dulse_volume::{
     },
 };
 
-use crate::calls::Bar;
+use crate::{output::say, runtime::succeed_if};
 
 /// Export the needles of a stopped server as files.
 ///
@@ -57,7 +56,7 @@ pub struct ExportArgs {
 
 impl ExportArgs {
     /// Exports the needles as files, and prints those that could not be exported.
-    pub fn run(&self) -> Result<(), Exit> {
+    pub(crate) fn run(&self) -> Result<(), Exit> {
         restrict_file_permissions();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, &self.dir);
@@ -86,14 +85,14 @@ impl ExportArgs {
         if !self.may_lose && self.volume.is_none() {
             note_skipped(&*disk, dir);
         }
-        println!(
+        say::line(&format!(
             "{} files with {} bytes written to {}; {} expired needles skipped",
             report.files,
             report.bytes,
             self.to.display(),
             report.expired,
-        );
-        if report.problems.is_empty() { Ok(()) } else { Err(Exit::Reported) }
+        ))?;
+        succeed_if(report.problems.is_empty())
     }
 }
 

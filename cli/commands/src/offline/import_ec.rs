@@ -6,8 +6,7 @@ use clap::Args;
 use dulse_shared::{
     eprintln,
     id::VolumeId,
-    println,
-    process::{Exit, failed, one_line},
+    process::{Exit, failed, one_line, progress_bar::Bar},
 };
 use dulse_volume::{
     disk::RealDisk,
@@ -16,7 +15,7 @@ use dulse_volume::{
     },
 };
 
-use crate::calls::Bar;
+use crate::output::say;
 
 /// Convert SeaweedFS's erasure-coded volumes to ordinary volumes.
 ///
@@ -45,7 +44,7 @@ pub struct ImportEcArgs {
 
 impl ImportEcArgs {
     /// Imports the volumes one by one. A failure does not affect the others.
-    pub fn run(&self) -> Result<(), Exit> {
+    pub(crate) fn run(&self) -> Result<(), Exit> {
         let volumes = self.select()?;
         let options = ImportOptions { salvage: self.salvage, ..ImportOptions::default() };
         let importer = Importer::new(&RealDisk, &self.dirs, &self.to, options).map_err(failed)?;
@@ -58,7 +57,7 @@ impl ImportEcArgs {
                 total - complete
             )));
         }
-        println!("{complete} of {total} volumes imported to {out}");
+        say::log(&format!("{complete} of {total} volumes imported to {out}"));
         Ok(())
     }
 
@@ -105,12 +104,14 @@ fn import(importer: &Importer<'_>, volume: &EcVolume) -> bool {
     }
     let ImportReport { needles, deleted_needles, bytes, ref missing_shards, .. } = report;
     match result.as_ref().map(|()| report.outcome) {
-        Ok(Outcome::Imported) => println!(
+        Ok(Outcome::Imported) => say::log(&format!(
             "{label}: imported {needles} needles ({bytes} bytes), omitted {deleted_needles} deleted \
              needles, {} shards were missing",
             missing_shards.len()
-        ),
-        Ok(Outcome::AlreadyImported) => println!("{label}: already imported ({needles} needles)"),
+        )),
+        Ok(Outcome::AlreadyImported) => {
+            say::log(&format!("{label}: already imported ({needles} needles)"))
+        }
         Ok(Outcome::Rejected) => eprintln!(
             "{label}: not imported: restore the missing or corrupt files, or use --salvage to import \
              the {needles} needles that verify"

@@ -4,6 +4,6 @@ mod check;
 mod export;
 mod import_ec;
 
-pub use check::CheckArgs;
-pub use export::ExportArgs;
-pub use import_ec::ImportEcArgs;
+pub(crate) use check::CheckArgs;
+pub(crate) use export::ExportArgs;
+pub(crate) use import_ec::ImportEcArgs;

@@ -1,50 +1,90 @@
-//! Lines on stdout and errors on stderr.
+//! The standard output of all commands. Results go there, and messages go to standard error.
+//!
+//! Text is printed by [`verbatim`], which never panics. The functions above it escape what they
+//! print. If a result cannot be printed, its command ends. A command that must not stop halfway
+//! prints with [`log`] instead.
 
-use std::{fmt::Display, io::Write};
+use std::{
+    fmt::Display,
+    fs::File,
+    io::{self, ErrorKind, Write},
+    os::fd::AsFd,
+};
 
-use dulse_client::error::ClientError;
 use dulse_shared::{
     eprintln,
+    process::Exit,
     terminal::{escaped, escaped_lines},
 };
 use serde::Serialize;
 
-/// Prints a line to stdout.
-pub(super) fn data(line: &str) -> Result<(), ClientError> {
-    write_line(escaped(line))
+/// The end of a command whose reader has closed the pipe, as `head` does. The signal SIGPIPE ends
+/// other programs in the same way: without a message, and with exit code 141.
+pub(crate) const CLOSED_PIPE: Exit = Exit::Interrupted(13);
+
+/// Standard output did not take what a command printed.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot write standard output: {0}")]
+pub struct PrintError(io::Error);
+
+impl From<PrintError> for Exit {
+    fn from(error: PrintError) -> Self {
+        match error.0.kind() {
+            ErrorKind::BrokenPipe => CLOSED_PIPE,
+            _ => Self::Failed(error.to_string()),
+        }
+    }
 }
 
-/// Prints several lines to stdout. The names in them must have been escaped, as a table's are.
-pub(super) fn report(text: &str) -> Result<(), ClientError> {
-    write_line(escaped_lines(text))
+/// Prints one line.
+pub(crate) fn line(line: &str) -> Result<(), PrintError> {
+    verbatim(&format!("{}\n", escaped(line)))
+}
+
+/// Prints one line about work that goes on, or counts as done, even if nobody reads the line.
+pub(crate) fn log(text: &str) {
+    drop(line(text));
+}
+
+/// Like [`log`], for a table. Prints `when_empty` if the table has no rows.
+pub(crate) fn log_table(table: &str, when_empty: &str) {
+    drop(report(if table.is_empty() { when_empty } else { table.trim() }));
+}
+
+/// Prints several lines. The names in them must have been escaped, as a table's are.
+pub(crate) fn report(text: &str) -> Result<(), PrintError> {
+    verbatim(&format!("{}\n", escaped_lines(text)))
 }
 
 /// Prints a line of columns that tabs separate.
-pub(super) fn columns(columns: &[&dyn Display]) -> Result<(), ClientError> {
-    write_line(Vec::from_iter(columns.iter().map(|it| escaped(it).to_string())).join("\t"))
+pub(crate) fn columns(columns: &[&dyn Display]) -> Result<(), PrintError> {
+    let columns: Vec<String> = columns.iter().map(|it| escaped(it).to_string()).collect();
+    verbatim(&format!("{}\n", columns.join("\t")))
 }
 
-/// Unlike `println!`, this returns an error if the pipe is closed.
-fn write_line(line: impl Display) -> Result<(), ClientError> {
-    let mut stdout = std::io::stdout().lock();
-    let written = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
-    written.map_err(|source| ClientError::Sink { name: "standard output".to_owned(), source })
-}
-
-pub(super) fn json(value: &impl Serialize) -> Result<(), ClientError> {
-    let line = serde_json::to_string(value).map_err(|error| ClientError::Sink {
-        name: "standard output".to_owned(),
-        source: error.into(),
-    })?;
-    data(&line)
+/// Prints `value` as one line of JSON.
+pub(crate) fn json(value: &impl Serialize) -> Result<(), PrintError> {
+    line(&serde_json::to_string(value).map_err(|error| PrintError(error.into()))?)
 }
 
 /// Prints a command's result: `value` if the user asked for JSON, else the [`report`] `text`.
-pub(crate) fn result(is_json: bool, value: &impl Serialize, text: &str) -> Result<(), ClientError> {
+pub(crate) fn result(is_json: bool, value: &impl Serialize, text: &str) -> Result<(), PrintError> {
     if is_json { json(value) } else { report(text) }
 }
 
-/// Reports an error after which the command continues.
-pub(super) fn error(error: &ClientError) {
+/// Prints text that needs no escapes, and adds no newline.
+pub fn verbatim(text: &str) -> Result<(), PrintError> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).map_err(PrintError)
+}
+
+/// Standard output as a file without a buffer, for a command that streams data to it, or needs its
+/// metadata.
+pub(crate) fn stdout_file() -> io::Result<File> {
+    io::stdout().as_fd().try_clone_to_owned().map(File::from)
+}
+
+/// Reports on standard error a failure after which the command continues.
+pub(crate) fn error(error: &impl Display) {
     eprintln!("error: {error}");
 }

@@ -10,7 +10,7 @@ pub fn add_table<const N: usize>(text: &mut String, head: [&str; N], rows: Vec<[
 }
 
 /// Like [`add_table`], and omits the columns that are empty in every row.
-pub(super) fn add_sparse_table<const N: usize>(
+pub(crate) fn add_sparse_table<const N: usize>(
     text: &mut String,
     head: [&str; N],
     rows: &[[String; N]],

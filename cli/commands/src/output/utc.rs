@@ -3,12 +3,12 @@
 use time::{UtcDateTime, macros::format_description};
 
 /// Formats a time as `2027-01-31 18:05`.
-pub(super) fn to_minute(secs: u64) -> Option<String> {
+pub(crate) fn to_minute(secs: u64) -> Option<String> {
     time_at(secs)?.format(format_description!("[year]-[month]-[day] [hour]:[minute]")).ok()
 }
 
 /// Formats a time as `2027-01-31 18:05:09`.
-pub(super) fn to_second(secs: u64) -> Option<String> {
+pub(crate) fn to_second(secs: u64) -> Option<String> {
     time_at(secs)?.format(format_description!("[year]-[month]-[day] [hour]:[minute]:[second]")).ok()
 }
 

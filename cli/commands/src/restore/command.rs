@@ -9,9 +9,10 @@ use super::{
     report::{Omissions, Report},
     source::Source,
 };
+use crate::runtime::succeed_if;
 
 impl RestoreDataArgs {
-    pub async fn run(&self) -> Result<(), Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         let target = self.target().await?;
         let source = Source::open(&self.from, self.at)?;
         if self.dry_run {
@@ -35,7 +36,7 @@ impl RestoreDataArgs {
         for line in self.account(&target, &source, &report) {
             eprintln!("{line}");
         }
-        if counts.failed == 0 { Ok(()) } else { Err(Exit::Reported) }
+        succeed_if(counts.failed == 0)
     }
 
     /// The last lines of a run: each kind of thing that it has left out, and how to get it.

@@ -7,4 +7,4 @@ mod objects;
 mod report;
 mod source;
 
-pub use args::RestoreDataArgs;
+pub(crate) use args::RestoreDataArgs;

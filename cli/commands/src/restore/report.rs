@@ -5,14 +5,15 @@
 use std::{
     cell::{Cell, RefCell},
     fmt,
-    io::Write,
 };
 
 use dulse_backup::directory::GenerationInfo;
 use dulse_s3_gateway::import::from_backup::{Amount, Omission, Outcome, RestoreReport};
-use dulse_shared::{id::Fid, size::ByteSize, terminal::escaped, timestamp::time_text};
+use dulse_shared::{id::Fid, size::ByteSize, timestamp::time_text};
 use serde::Serialize;
 use serde_json::{Value, json};
+
+use crate::output::say;
 
 pub(super) struct Report {
     is_json: bool,
@@ -143,7 +144,7 @@ impl Report {
     fn print(&self, text: &str, json: &Value) {
         let line: &dyn fmt::Display = if self.is_json { json } else { &text };
         // A closed pipe must not stop a restore halfway.
-        let _ = writeln!(std::io::stdout(), "{}", escaped(line));
+        say::log(&line.to_string());
     }
 }
 

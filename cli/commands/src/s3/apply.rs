@@ -7,7 +7,7 @@ use dulse_cli_roles::flags::{DeclarationFile, KeyFileArgs, RootKeyArgs, S3AdminA
 use dulse_s3::AccessAdmin;
 use dulse_shared::process::{Exit, request_failed};
 
-use super::output::print_line;
+use crate::output::say;
 
 /// Create or update the buckets, users and other settings in a file.
 ///
@@ -42,14 +42,14 @@ impl ApplyArgs {
         let mut is_empty = true;
         let report = |line: String| {
             is_empty = false;
-            line.lines().for_each(print_line);
+            line.lines().for_each(say::log);
         };
         admin.apply(&declaration, self.dry_run, report).await.map_err(request_failed)?;
         if is_empty {
-            print_line("the file declares no bucket and no user");
+            say::log("the file declares no bucket and no user");
         }
         if self.dry_run {
-            print_line("dry run: nothing was changed");
+            say::log("dry run: nothing was changed");
         }
         Ok(())
     }

@@ -14,7 +14,8 @@ use dulse_shared::{
     process::{Exit, request_failed},
 };
 
-use super::{catalog_test::TestArgs, migration_progress::MigrationProgress, output::print_line};
+use super::{catalog_test::TestArgs, migration_progress::MigrationProgress};
+use crate::output::say;
 
 /// Show where the catalog is, or move it between the masters and PostgreSQL.
 #[derive(Debug, Subcommand)]
@@ -99,7 +100,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
         CatalogCommand::Status { output, admin } => {
             let status = connect(&admin)?.status().await.map_err(request_failed)?;
             if output.json {
-                print_line(&serde_json::json!(status).to_string())
+                say::log(&serde_json::json!(status).to_string())
             } else {
                 print_status(&status)
             }
@@ -109,9 +110,9 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
         }
         CatalogCommand::Migrate { to: None, admin, .. } => {
             if connect(&admin)?.abort().await.map_err(request_failed)? {
-                print_line("the migration was aborted, and writes go on")
+                say::log("the migration was aborted, and writes go on")
             } else {
-                print_line("no migration is unfinished")
+                say::log("no migration is unfinished")
             }
         }
         CatalogCommand::Test(args) => args.run(std::future::pending()).await?,
@@ -124,7 +125,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
             let pruning = migration.prune(&print_progress);
             let pruning = announced("delete the stale copy of the S3 catalog", pruning);
             let rows = pruning.await.map_err(request_failed)?;
-            print_line(&format!("deleted {rows} rows from {retired}"));
+            say::log(&format!("deleted {rows} rows from {retired}"));
         }
         CatalogCommand::Replace { with, yes, admin } => {
             let with = Backend::from(with);
@@ -136,7 +137,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
             let migration = connect(&admin)?;
             let replacement = announced("give up the S3 catalog", migration.replace(with));
             replacement.await.map_err(request_failed)?;
-            print_line(&format!("{with} is current, and marked as outdated"));
+            say::log(&format!("{with} is current, and marked as outdated"));
             eprintln!("{}, then run `dulse s3 rebuild --replace`", restart_advice(with));
         }
     }
@@ -153,7 +154,7 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
     let progress = MigrationProgress::default();
     match migration.migrate(to, &|event| progress.show(event)).await {
         Ok(Some(migrated)) => {
-            print_line(&format!(
+            say::log(&format!(
                 "migrated {} rows to {to}, digest {}",
                 migrated.rows, migrated.digest
             ));
@@ -164,7 +165,7 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
             Ok(())
         }
         Ok(None) => {
-            print_line(&format!("nothing to migrate: the cluster uses {to}"));
+            say::log(&format!("nothing to migrate: the cluster uses {to}"));
             Ok(())
         }
         Err(problem) if problem.code.status() < 500 => Err(request_failed(problem)),
@@ -195,14 +196,14 @@ fn print_progress(progress: Progress) {
 }
 
 fn print_status(status: &CatalogStatus) {
-    print_line(&format!("the cluster uses {}", status.current));
+    say::log(&format!("the cluster uses {}", status.current));
     if let Some(target) = status.migrating_to {
         let writes = match status.is_paused {
             Some(true) => ", so writes are paused",
             Some(false) => ", and writes go on",
             None => "",
         };
-        print_line(&format!("a migration to {target} is unfinished{writes}"));
+        say::log(&format!("a migration to {target} is unfinished{writes}"));
     }
     let content = match status.database {
         None => return,
@@ -221,5 +222,5 @@ fn print_status(status: &CatalogStatus) {
         Some(DatabaseContent::StaleCopy) => "a catalog that is no longer current",
         Some(DatabaseContent::Empty) => "no catalog",
     };
-    print_line(&format!("the database of --catalog-url has {content}"));
+    say::log(&format!("the database of --catalog-url has {content}"));
 }

@@ -5,7 +5,7 @@ use dulse_catalog_postgres::test_database;
 use dulse_cli_roles::flags::CatalogArgs;
 use dulse_shared::process::{Exit, request_failed};
 
-use super::output::print_line;
+use crate::output::say;
 
 const URL_HELP: &str = "The database to test, as postgres://USER:PASSWORD@HOST:PORT/DATABASE";
 
@@ -34,7 +34,7 @@ impl TestArgs {
         let mut interruption = None;
         let mut report = |name: &str, result: Result<(), String>| {
             has_failed |= result.is_err();
-            print_line(&result.map_or_else(
+            say::log(&result.map_or_else(
                 |cause| format!("FAILED  {name}: {cause}"),
                 |()| format!("passed  {name}"),
             ));

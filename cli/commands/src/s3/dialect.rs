@@ -8,7 +8,8 @@ use dulse_shared::{
     process::{Exit, request_failed},
 };
 
-use super::{keys::connect, output::print_line};
+use super::keys::connect;
+use crate::output::say;
 
 /// Show or change whether the store follows AWS or MinIO where the two differ.
 ///
@@ -44,15 +45,15 @@ impl DialectArgs {
             Some(DialectName::Aws) => Dialect::Aws,
             Some(DialectName::Minio) => Dialect::Minio,
             None => {
-                print_line(name_of(current));
+                say::log(name_of(current));
                 return Ok(());
             }
         };
         let name = name_of(wanted);
         if wanted != current {
             let review = dialect_admin::review(&admin, wanted).await.map_err(request_failed)?;
-            print_line(&format!("in the dialect {name}:"));
-            review.effects.iter().for_each(|effect| print_line(&format!("  {effect}")));
+            say::log(&format!("in the dialect {name}:"));
+            review.effects.iter().for_each(|effect| say::log(&format!("  {effect}")));
             refuse("nothing was changed", &review.obstacles)?;
             if !self.yes {
                 eprintln!("nothing was changed: add --yes");
@@ -66,7 +67,7 @@ impl DialectArgs {
             let advice = format!("the dialect is {name}, but go back to the other one first");
             refuse(&advice, &review.obstacles)?;
         }
-        print_line(&format!("the dialect is {name}"));
+        say::log(&format!("the dialect is {name}"));
         Ok(())
     }
 }

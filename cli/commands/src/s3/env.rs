@@ -1,11 +1,8 @@
 //! `dulse s3 env`: finds a running gateway and an administrator's key, and prints them for `eval`.
 
-use std::{
-    io::{IsTerminal, Write},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io::IsTerminal, sync::Arc, time::Duration};
 
+use clap::Args;
 use dulse_catalog::Catalog;
 use dulse_cli_roles::flags::{AdminArgs, KeyFileArgs, S3AdminArgs};
 use dulse_client::admin::cluster_health;
@@ -18,7 +15,7 @@ use dulse_shared::{
 };
 use serde::de::IgnoredAny;
 
-use super::output::print_line;
+use crate::output::say;
 
 /// How long to wait for a gateway's response before treating it as unreachable.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
@@ -36,33 +33,46 @@ const FAILURE_SCRIPT: &str = "export AWS_ACCESS_KEY_ID=none AWS_SECRET_ACCESS_KE
 
 /// Prints the script that makes `eval` fail, unless a person reads the output.
 pub fn print_env_failure() {
-    let mut stdout = std::io::stdout();
-    if !stdout.is_terminal() {
+    if !std::io::stdout().is_terminal() {
         // The failure itself is reported on standard error.
-        let _ = writeln!(stdout, "{FAILURE_SCRIPT}");
+        say::log(FAILURE_SCRIPT);
     }
 }
 
-pub(super) async fn print_env(
+/// Print the endpoint and credentials as shell exports.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    eval \"$(dulse s3 env)\"\n  \
+    aws s3 mb s3://photos")]
+pub struct EnvArgs {
+    /// S3 endpoint [default: one of the cluster's gateways that responds].
+    #[arg(long, value_name = "URL", value_parser = parse_endpoint)]
     endpoint: Option<String>,
-    key_file: &KeyFileArgs,
-    admin: &S3AdminArgs,
-) -> Result<(), Exit> {
-    let catalog = admin.catalog()?;
-    await_first_key(&*catalog).await;
-    let endpoint = match endpoint {
-        Some(endpoint) => endpoint,
-        None => find_endpoint(&*catalog, &admin.cluster).await?,
-    };
-    let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
-    let export = ShellCommand::new("export")
-        .assign("AWS_ACCESS_KEY_ID", access_key)
-        .assign("AWS_SECRET_ACCESS_KEY", secret_key)
-        .assign("AWS_ENDPOINT_URL", endpoint)
-        .assign("AWS_REGION", "us-east-1")
-        .assign("AWS_DEFAULT_REGION", "us-east-1");
-    print_line(export.as_str());
-    Ok(())
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+impl EnvArgs {
+    pub(super) async fn run(self) -> Result<(), Exit> {
+        let Self { endpoint, key_file, admin } = self;
+        let catalog = admin.catalog()?;
+        await_first_key(&*catalog).await;
+        let endpoint = match endpoint {
+            Some(endpoint) => endpoint,
+            None => find_endpoint(&*catalog, &admin.cluster).await?,
+        };
+        let Keys { access_key, secret_key } = find_full_access_key(catalog, &key_file).await?;
+        let export = ShellCommand::new("export")
+            .assign("AWS_ACCESS_KEY_ID", access_key)
+            .assign("AWS_SECRET_ACCESS_KEY", secret_key)
+            .assign("AWS_ENDPOINT_URL", endpoint)
+            .assign("AWS_REGION", "us-east-1")
+            .assign("AWS_DEFAULT_REGION", "us-east-1");
+        say::log(export.as_str());
+        Ok(())
+    }
 }
 
 /// Waits briefly for a new cluster's first access key. A timeout is ignored: the caller's lookup
@@ -157,7 +167,7 @@ pub(crate) async fn find_full_access_key(
     Ok(Keys { access_key, secret_key })
 }
 
-pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
+fn parse_endpoint(text: &str) -> Result<String, String> {
     if text.starts_with("http://") || text.starts_with("https://") {
         Ok(text.to_owned())
     } else {

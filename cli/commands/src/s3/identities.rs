@@ -15,7 +15,8 @@ use dulse_s3::{
 use dulse_shared::process::{Exit, request_failed};
 use serde_json::Value;
 
-use super::{keys::connect, output::print_line};
+use super::keys::connect;
+use crate::output::say;
 
 /// List, create or delete groups, and change their members.
 #[derive(Debug, Subcommand)]
@@ -275,7 +276,7 @@ fn read_optional(path: Option<&Path>) -> Result<Option<String>, Exit> {
 async fn declare(admin: AccessAdmin, add: impl FnOnce(&mut Declaration)) -> Result<(), Exit> {
     let mut declaration = Declaration::default();
     add(&mut declaration);
-    admin.update(&declaration, |line| print_line(&line)).await.map_err(request_failed)
+    admin.update(&declaration, |line| say::log(&line)).await.map_err(request_failed)
 }
 
 impl NameArgs {
@@ -322,7 +323,7 @@ impl AttachArgs {
 impl ListArgs {
     async fn print(self, kind: IdentityKind) -> Result<(), Exit> {
         for identity in connect(&self.admin)?.identities(kind).await.map_err(request_failed)? {
-            print_line(&if self.output.json { identity.to_string() } else { summary(&identity) });
+            say::log(&if self.output.json { identity.to_string() } else { summary(&identity) });
         }
         Ok(())
     }

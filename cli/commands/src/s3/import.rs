@@ -16,7 +16,7 @@ use dulse_s3_gateway::import::{Source, describe_uploads, open_drive, refuse_unsu
 use dulse_shared::{eprintln, net::tasks::Tasks, process::Exit, size::ByteSize};
 use serde_json::json;
 
-use super::output::print_line;
+use crate::{output::say, runtime::succeed_if};
 
 /// Copy buckets from a running S3 store, or from MinIO's directory.
 ///
@@ -122,16 +122,16 @@ impl ImportArgs {
         let failed_identities = if self.users { self.import_users(&source).await? } else { 0 };
         let report = move |finding: &ImportFinding| {
             if is_json {
-                print_line(&json!(finding).to_string())
+                say::log(&json!(finding).to_string())
             } else {
-                print_line(&finding.to_string())
+                say::log(&finding.to_string())
             }
         };
         let import = Import::new(data.gateway, source, options, report);
         let progress = || format!("so far: {}", summary(import.counts()));
         let result = with_progress(import.run(&self.buckets), progress).await;
         let counts = import.counts();
-        print_line(&if is_json { json!(counts).to_string() } else { summary(counts) });
+        say::log(&if is_json { json!(counts).to_string() } else { summary(counts) });
         result.map_err(Exit::Failed)?;
         self.account(counts).iter().for_each(|line| eprintln!("{line}"));
         match (self.users, failed_identities) {
@@ -149,7 +149,7 @@ impl ImportArgs {
                 "error: {count} of the source's identities were not copied whole, or are disabled"
             ),
         }
-        if counts.failures + failed_identities == 0 { Ok(()) } else { Err(Exit::Reported) }
+        succeed_if(counts.failures + failed_identities == 0)
     }
 
     /// The lines that say how to get what a run has left out.
@@ -182,7 +182,7 @@ impl ImportArgs {
             AccessAdmin::new(self.data.admin.catalog()?).with_key_file(self.key_file.read()?);
         let is_json = self.output.json;
         let report = |line: String| {
-            print_line(&if is_json { json!({"identity": line}).to_string() } else { line })
+            say::log(&if is_json { json!({"identity": line}).to_string() } else { line })
         };
         admin.import_users(source, report).await.map_err(Exit::Failed)
     }

@@ -14,7 +14,7 @@ use dulse_shared::{
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::output::print_line;
+use crate::output::say;
 
 /// List, create, rotate or delete access keys.
 #[derive(Debug, Subcommand)]
@@ -193,7 +193,7 @@ fn print_key(key: &KeyInfo, is_json: bool) {
             "user": user, "expires": expires, "is_active": is_active,
             "policy": key.policy,
         });
-        return print_line(&key.to_string());
+        return say::log(&key.to_string());
     }
     let secret_key = secret_key.as_deref().unwrap_or("(encrypted)");
     let mut columns = vec![access_key.clone(), secret_key.to_owned()];
@@ -203,5 +203,5 @@ fn print_key(key: &KeyInfo, is_json: bool) {
     columns.extend(key.policy.as_ref().map(|_| "narrowed by a policy".to_owned()));
     columns.extend(expires.map(|time| format!("expires {time}")));
     columns.extend((!is_active).then(|| "(not active)".to_owned()));
-    print_line(&columns.join("  "));
+    say::log(&columns.join("  "));
 }

@@ -7,6 +7,7 @@ use dulse_catalog::{changes::drop_all_slots, placement::DATA_LOSS_KEY};
 use dulse_cli_roles::{
     admin::{OrphanScanCounts, S3Data, with_progress},
     command_log::announced,
+    flags::{KeyFileArgs, S3DataArgs},
 };
 use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
 use dulse_shared::{
@@ -18,11 +19,100 @@ use dulse_shared::{
     wire::Commit,
 };
 
-use super::output::print_line;
+use crate::{output::say, runtime::succeed_if};
+
+/// Find objects that have lost their data, and data that belongs to no object.
+///
+/// Also lists the quarantine. Exit code 1 if a needle is missing, or is unreferenced and not in
+/// quarantine.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 check")]
+pub struct CheckArgs {
+    /// Move unreferenced needles into quarantine first.
+    #[arg(long)]
+    quarantine: bool,
+    /// Clear the finding S3_DATA_LOST even if some objects, such as locked versions, still lack
+    /// their data.
+    #[arg(long)]
+    may_lose: bool,
+    #[command(flatten)]
+    data: S3DataArgs,
+}
+
+impl CheckArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let data = S3Data::connect(&self.data).await?;
+        if self.quarantine {
+            data.quarantine().await?;
+        }
+        Maintenance(data).check(self.may_lose).await
+    }
+}
+
+/// Delete the needles in quarantine permanently, except those under object lock.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  dulse s3 purge\n  dulse s3 purge --yes")]
+pub struct PurgeArgs {
+    /// Delete the needles, instead of only listing them.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    data: S3DataArgs,
+}
+
+impl PurgeArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let maintenance = Maintenance(S3Data::connect(&self.data).await?);
+        if self.yes { maintenance.purge().await } else { maintenance.preview_purge().await }
+    }
+}
+
+/// Trust this machine's clock for lifecycle rules and object lock.
+///
+/// This sets the cluster's trusted time to that clock.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  dulse s3 confirm-clock\n  dulse s3 confirm-clock --yes")]
+pub struct ConfirmClockArgs {
+    /// Set the trusted time, instead of only showing the difference.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    data: S3DataArgs,
+}
+
+impl ConfirmClockArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        Maintenance(S3Data::connect(&self.data).await?).confirm_clock(self.yes).await
+    }
+}
+
+/// Rebuild a lost, corrupt or outdated catalog from the volumes.
+///
+/// Prefer a backup if there is one. A rebuild deletes nothing and can be repeated. Restored
+/// objects are private, and have the tags and locks of their upload. Objects whose deletion the
+/// catalog has lost may reappear. Bucket settings, delete markers and access keys are not
+/// restored.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 rebuild")]
+pub struct RebuildArgs {
+    #[command(flatten)]
+    options: RebuildChoices,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    data: S3DataArgs,
+}
+
+impl RebuildArgs {
+    pub(super) async fn run(self) -> Result<(), Exit> {
+        let data = S3Data::connect_with(&self.data, self.key_file.read()?, None).await?;
+        Maintenance(data).rebuild(self.options).await
+    }
+}
 
 /// The flags that decide what a rebuild restores.
 #[derive(Debug, Args)]
-pub struct RebuildArgs {
+struct RebuildChoices {
     /// Also adopt uploads that conflict with the catalog's version, though they may never have been acknowledged.
     #[arg(long)]
     replace: bool,
@@ -55,7 +145,7 @@ struct VolumeFaults {
 }
 
 /// The commands that examine and repair a running cluster's S3 data.
-pub(super) struct Maintenance(pub(super) S3Data);
+struct Maintenance(S3Data);
 
 impl Maintenance {
     /// Checks the catalog's rows, prints the faulty ones, and returns the numbers of all rows and
@@ -67,7 +157,7 @@ impl Maintenance {
         let mut faults = 0;
         let report = |finding: String| {
             faults += 1;
-            print_line(&finding);
+            say::log(&finding);
         };
         let rows = self
             .over_rows("checked", check_rows(&self.0.gateway, report))
@@ -89,21 +179,21 @@ impl Maintenance {
         Ok((rows, faults))
     }
 
-    pub(super) async fn check(&self, accepts_loss: bool) -> Result<(), Exit> {
+    async fn check(&self, accepts_loss: bool) -> Result<(), Exit> {
         let (rows, mut faults) = self.check_rows(accepts_loss).await?;
         let VolumeFaults { unavailable, .. } = self.volume_faults().await?;
-        let print = |needle| print_line(&format!("unreferenced: {needle}"));
+        let print = |needle| say::log(&format!("unreferenced: {needle}"));
         let OrphanScanCounts { needles, orphans } =
             self.0.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
         for id in unavailable {
             faults += 1;
-            print_line(&format!(
+            say::log(&format!(
                 "volume {id} is unavailable, and was not checked: see `dulse status`"
             ));
         }
-        print_line(&format!(
+        say::log(&format!(
             "checked {rows} objects, versions and parts, and {needles} needles: {faults} errors"
         ));
         if orphans + quarantined > 0 {
@@ -113,12 +203,12 @@ impl Maintenance {
                  if none is, {first}`dulse s3 purge` frees the space"
             );
         }
-        if faults == 0 { Ok(()) } else { Err(Exit::Reported) }
+        succeed_if(faults == 0)
     }
 
-    pub(super) async fn rebuild(&self, options: RebuildArgs) -> Result<(), Exit> {
+    async fn rebuild(&self, options: RebuildChoices) -> Result<(), Exit> {
         if let Some(salvage) = self.0.catalog.salvage().await.map_err(failed)? {
-            print_line(&salvage.to_string());
+            say::log(&salvage.to_string());
         }
         // The operator may have deleted corrupt rows by hand.
         drop_all_slots(&*self.0.current_catalog).await.map_err(request_failed)?;
@@ -139,12 +229,12 @@ impl Maintenance {
         let rebuild = announced("rebuild the S3 catalog", self.0.admin.finish_rebuild(&run));
         let report = self.over_rows("rebuilt from", rebuild).await.map_err(request_failed)?;
         if !run.undelete.is_empty() {
-            print_line(&format!(
+            say::log(&format!(
                 "{} uploads that counted as deleted or overwritten match --undelete",
                 report.undeleted
             ));
             if report.undeleted + report.adopted == 0 && report.conflicts.is_empty() {
-                print_line(
+                say::log(
                     "--undelete restores only what is in quarantine, which `dulse s3 purge` lists; \
                      an ordinary deletion puts nothing there",
                 );
@@ -155,7 +245,7 @@ impl Maintenance {
         let (_, faults) = self.check_rows(false).await?;
         let steps = remaining_steps(&report, &unavailable, faults);
         steps.iter().for_each(|step| eprintln!("{step}"));
-        if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Reported) }
+        succeed_if(report.failures.is_empty() && steps.is_empty())
     }
 
     async fn volume_faults(&self) -> Result<VolumeFaults, Exit> {
@@ -169,12 +259,12 @@ impl Maintenance {
         })
     }
 
-    pub(super) async fn purge(&self) -> Result<(), Exit> {
+    async fn purge(&self) -> Result<(), Exit> {
         let purge = announced("purge the S3 quarantine", self.0.admin.purge());
         let report = self.over_rows("examined", purge).await.map_err(request_failed)?;
-        print_line(&format!("{} needles were released to garbage collection", report.released));
+        say::log(&format!("{} needles were released to garbage collection", report.released));
         if report.locked > 0 {
-            print_line(&format!(
+            say::log(&format!(
                 "{} needles stay in quarantine under object lock; `dulse s3 rebuild` restores their objects, \
                  deleted ones with `--undelete BUCKET/PREFIX`",
                 report.locked
@@ -183,9 +273,9 @@ impl Maintenance {
         Ok(())
     }
 
-    pub(super) async fn preview_purge(&self) -> Result<(), Exit> {
+    async fn preview_purge(&self) -> Result<(), Exit> {
         match self.list_quarantine().await? {
-            0 => print_line("the quarantine is empty"),
+            0 => say::log("the quarantine is empty"),
             _ => eprintln!(
                 "nothing was deleted: add --yes to delete these needles permanently, or run \
                  `dulse s3 rebuild` first if objects are missing"
@@ -194,20 +284,20 @@ impl Maintenance {
         Ok(())
     }
 
-    pub(super) async fn confirm_clock(&self, is_confirmed: bool) -> Result<(), Exit> {
+    async fn confirm_clock(&self, is_confirmed: bool) -> Result<(), Exit> {
         let (trusted_ms, wall_ms) = self.0.admin.clocks().await.map_err(request_failed)?;
         let minutes = trusted_ms.abs_diff(wall_ms) / 60_000;
         let direction = if wall_ms < trusted_ms { "behind" } else { "ahead of" };
         let days = minutes / 1_440;
         let hours = minutes / 60 % 24;
         let minutes = minutes % 60;
-        print_line(&format!(
+        say::log(&format!(
             "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
         ));
         if is_confirmed {
             let setting = announced("set the trusted time of S3", self.0.admin.confirm_clock());
             setting.await.map_err(request_failed)?;
-            print_line("trusted time is now this machine's time");
+            say::log("trusted time is now this machine's time");
         } else {
             eprintln!("nothing was changed: check this machine's `date`, then add --yes");
         }
@@ -221,11 +311,11 @@ impl Maintenance {
         let listed = self.0.admin.list_quarantine(|needle| {
             (count, bytes) = (count + 1, bytes + needle.size);
             let note = if needle.is_garbage { " (deleted or overwritten)" } else { "" };
-            print_line(&format!("quarantined: {needle}{note}"));
+            say::log(&format!("quarantined: {needle}{note}"));
         });
         listed.await.map_err(request_failed)?;
         if count > 0 {
-            print_line(&format!("{count} needles ({}) are in quarantine", ByteSize(bytes)));
+            say::log(&format!("{count} needles ({}) are in quarantine", ByteSize(bytes)));
         }
         Ok(count)
     }
@@ -243,35 +333,35 @@ impl Maintenance {
 
 fn print_objects(report: &RebuildReport) {
     for object in &report.conflicts {
-        print_line(&format!("kept in quarantine, conflicts with the catalog's version: {object}"));
+        say::log(&format!("kept in quarantine, conflicts with the catalog's version: {object}"));
     }
     for failure in &report.failures {
-        print_line(&format!("not restored: {failure}"));
+        say::log(&format!("not restored: {failure}"));
     }
     if report.more_failures > 0 {
-        print_line(&format!("{} more objects were not restored", report.more_failures));
+        say::log(&format!("{} more objects were not restored", report.more_failures));
     }
     if report.overwritten > 0 {
-        print_line(&format!(
+        say::log(&format!(
             "{} uploads stay in quarantine, because the catalog has them or an upload that overwrote \
              them: `--undelete` restores one only after that is deleted",
             report.overwritten
         ));
     }
     if report.skipped > report.overwritten {
-        print_line(&format!(
+        say::log(&format!(
             "{} uploads stay in quarantine, because they were never finished or part of their data is gone",
             report.skipped - report.overwritten
         ));
     }
     if report.declined > 0 {
-        print_line(&format!(
+        say::log(&format!(
             "{} uploads stay in quarantine as deleted: `dulse s3 rebuild --undelete BUCKET/PREFIX` \
              restores them",
             report.declined
         ));
     }
-    print_line(&format!("{} objects were restored", report.adopted));
+    say::log(&format!("{} objects were restored", report.adopted));
     if !report.conflicts.is_empty() {
         eprintln!(
             "{} conflicting uploads were not restored, because they may never have been \
@@ -283,30 +373,30 @@ fn print_objects(report: &RebuildReport) {
 
 fn print_lost_settings(report: &RebuildReport) {
     for bucket in &report.created_buckets {
-        print_line(&format!(
+        say::log(&format!(
             "bucket {bucket} was recreated without its owner, ACL, policy, quota, CORS and lifecycle \
              rules, tags, default retention and default encryption"
         ));
     }
     for bucket in &report.disabled_lifecycles {
-        print_line(&format!(
+        say::log(&format!(
             "the lifecycle rules of bucket {bucket} may be outdated and were disabled: review and enable them"
         ));
     }
     if report.adopted > 0 {
-        print_line(
+        say::log(
             "restored objects are private, and have the tags and locks of their upload or last copy",
         );
     }
     if report.quarantined_garbage > 0 {
-        print_line(&format!(
+        say::log(&format!(
             "{} deleted, overwritten or rejected uploads are in quarantine: `dulse s3 purge` frees \
              their space, and `dulse s3 rebuild --undelete BUCKET/PREFIX` restores objects from them",
             report.quarantined_garbage
         ));
     }
     if report.was_outdated {
-        print_line(
+        say::log(
             "recent changes to access keys, bucket settings, ACLs, tags, locks and delete markers may be \
              lost: review them before the next backup",
         );

@@ -14,7 +14,7 @@ use dulse_shared::{
 };
 use serde_json::json;
 
-use super::output::print_line;
+use crate::output::say;
 
 /// Add or list the master keys of server-side encryption.
 #[derive(Debug, Subcommand)]
@@ -45,7 +45,7 @@ impl AddMasterKeyArgs {
         let is_new = !self.key_file.exists();
         let version = KeyFile::add_version(&self.key_file, &self.name)
             .map_err(|error| Exit::Failed(format!("cannot add a key to {path}: {error}")))?;
-        print_line(&format!("added {version} to {path}"));
+        say::log(&format!("added {version} to {path}"));
         if is_new {
             eprintln!(
                 "this file is new: if the cluster has one already, do not replace that with it"
@@ -87,7 +87,7 @@ impl MasterKeysArgs {
             eprintln!("no gateway has registered a master key: that needs --s3-key-file");
         }
         for key in &keys {
-            print_line(&if self.output.json { json!(key).to_string() } else { describe(key) });
+            say::log(&if self.output.json { json!(key).to_string() } else { describe(key) });
         }
         if keys.iter().any(|key| key.state == KeyState::Active && !key.missing_on.is_empty()) {
             eprintln!(

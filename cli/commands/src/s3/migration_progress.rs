@@ -6,7 +6,7 @@ use dulse_catalog_postgres::Progress;
 use dulse_shared::eprintln;
 use parking_lot::Mutex;
 
-use crate::calls::RequestBar;
+use crate::output::RequestBar;
 
 #[derive(Default)]
 pub(super) struct MigrationProgress(Mutex<State>);

@@ -12,7 +12,6 @@ mod keys;
 mod maintenance;
 mod master_keys;
 mod migration_progress;
-mod output;
 mod replication;
 mod targets;
 mod usage;

@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 use serde_json::json;
 
-use super::output::print_line;
+use crate::output::say;
 
 /// Verify the replication of a bucket. `dulse s3 target` defines its destination.
 #[derive(Debug, Subcommand)]
@@ -46,13 +46,13 @@ pub(super) async fn run(ReplicationCommand::Check(args): ReplicationCommand) -> 
     let admin = TargetAdmin::new(admin.catalog()?, key_file.read()?);
     let show = |key: &str, cause: &str| {
         if output.json {
-            print_line(&json!({"key": key, "difference": cause}).to_string())
+            say::log(&json!({"key": key, "difference": cause}).to_string())
         } else {
-            print_line(&format!("{key}: {cause}"))
+            say::log(&format!("{key}: {cause}"))
         }
     };
     let report = admin.check_replication(&bucket, repair, show).await.map_err(request_failed)?;
-    print_line(&if output.json { json!(report).to_string() } else { summary(report) });
+    say::log(&if output.json { json!(report).to_string() } else { summary(report) });
     if report.unlisted > 0 {
         eprintln!(
             "warning: the destination does not list {}: a failback by import would miss them",

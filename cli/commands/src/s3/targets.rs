@@ -7,8 +7,7 @@ use dulse_cli_roles::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, 
 use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
 use dulse_shared::process::{Exit, request_failed};
 
-use super::output::{print_line, print_table};
-use crate::calls::add_table;
+use crate::output::{add_table, say};
 
 /// Manage the destinations of bucket events and replication.
 ///
@@ -178,7 +177,7 @@ pub(super) async fn run(command: TargetCommand) -> Result<(), Exit> {
         }
     };
     result.map_err(request_failed)?;
-    print_line(&format!("target {name} {outcome}"));
+    say::log(&format!("target {name} {outcome}"));
     Ok(())
 }
 
@@ -204,7 +203,7 @@ async fn add(args: AddArgs) -> Result<(), Exit> {
     if let Some(TargetInfo { status, arn, minio_arn, s3, .. }) =
         targets.iter().find(|it| it.status.name == name)
     {
-        print_line(&format!("target {name} is {}", status.state));
+        say::log(&format!("target {name} is {}", status.state));
         let usage = match s3 {
             Some(s3) => format!(
                 "to start replication, call PutBucketReplication on bucket {} with\n  \
@@ -213,7 +212,7 @@ async fn add(args: AddArgs) -> Result<(), Exit> {
             ),
             None => format!("AWS's format:    {arn}\nMinIO's format:  {minio_arn}"),
         };
-        usage.lines().for_each(print_line);
+        usage.lines().for_each(say::log);
     }
     Ok(())
 }
@@ -222,7 +221,7 @@ async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {
     let targets = admin.list().await.map_err(request_failed)?;
     if output.json {
         for target in &targets {
-            print_line(&serde_json::to_string(target).map_err(|it| Exit::Failed(it.to_string()))?);
+            say::log(&serde_json::to_string(target).map_err(|it| Exit::Failed(it.to_string()))?);
         }
         return Ok(());
     }
@@ -243,10 +242,10 @@ async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {
     let head =
         ["TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED", "USERS", "URL", "LAST SCAN"];
     add_table(&mut text, head, targets.iter().map(row).collect());
-    print_table(&text, "no targets");
+    say::log_table(&text, "no targets");
     for TargetInfo { status, last_error, .. } in &targets {
         if let Some(error) = last_error {
-            print_line(&format!("last error of {}: {error}", status.name));
+            say::log(&format!("last error of {}: {error}", status.name));
         }
     }
     Ok(())

@@ -9,11 +9,8 @@ use dulse_shared::{
 };
 use serde_json::json;
 
-use super::{
-    keys::connect,
-    output::{print_line, print_table},
-};
-use crate::calls::add_table;
+use super::keys::connect;
+use crate::output::{add_table, say};
 
 #[derive(Debug, Subcommand)]
 pub enum UsageCommand {
@@ -86,7 +83,7 @@ fn print_json(BucketUsage { bucket, bytes, objects, versions, quota, .. }: &Buck
         "bucket": bucket, "bytes": bytes, "objects": objects, "versions": versions,
         "quota_bytes": quota.max_bytes, "quota_versions": quota.max_versions,
     });
-    print_line(&usage.to_string());
+    say::log(&usage.to_string());
 }
 
 fn print_usages(usages: &[BucketUsage]) {
@@ -106,5 +103,5 @@ fn print_usages(usages: &[BucketUsage]) {
     let mut text = String::new();
     let head = ["BUCKET", "SIZE", "OBJECTS", "VERSIONS", "SIZE QUOTA", "VERSION QUOTA"];
     add_table(&mut text, head, usages.iter().map(row).collect());
-    print_table(&text, "no buckets");
+    say::log_table(&text, "no buckets");
 }

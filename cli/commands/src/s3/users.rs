@@ -14,8 +14,8 @@ use serde_json::json;
 use super::{
     identities::NameArgs,
     keys::{PermissionArgs, connect, describe_permissions, parse_bucket},
-    output::print_line,
 };
+use crate::{output::say, runtime::succeed_if};
 
 const DEFAULT_POLICY: &str = "default";
 
@@ -184,7 +184,7 @@ async fn set_permission(
     let Some(user) = users.iter().find(|user| user.name == name) else { return Ok(()) };
     print_user(user, false);
     if !(user.policies.is_empty() && user.managed_policies.is_empty() && user.groups.is_empty()) {
-        print_line("Its policies and groups may allow more: check with `dulse s3 can-i`.");
+        say::log("Its policies and groups may allow more: check with `dulse s3 can-i`.");
     }
     Ok(())
 }
@@ -202,13 +202,11 @@ pub(super) async fn can_i(args: CanIArgs) -> Result<(), Exit> {
             _ => request_failed(problem),
         })?;
     if args.output.json {
-        print_line(
-            &json!({"is_allowed": verdict.is_allowed, "reason": verdict.reason}).to_string(),
-        );
+        say::log(&json!({"is_allowed": verdict.is_allowed, "reason": verdict.reason}).to_string());
     } else {
-        print_line(&verdict.reason);
+        say::log(&verdict.reason);
     }
-    if verdict.is_allowed { Ok(()) } else { Err(Exit::Reported) }
+    succeed_if(verdict.is_allowed)
 }
 
 fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
@@ -224,7 +222,7 @@ fn print_user(user: &UserInfo, is_json: bool) {
             "name": name, "rights": rights, "policies": policies,
             "managed_policies": managed_policies, "groups": groups, "is_disabled": is_disabled,
         });
-        return print_line(&user.to_string());
+        return say::log(&user.to_string());
     }
     let mut columns = vec![name.clone()];
     columns.extend(rights.as_deref().map(describe_permissions));
@@ -235,5 +233,5 @@ fn print_user(user: &UserInfo, is_json: bool) {
         columns.push("no permissions".to_owned());
     }
     columns.extend(is_disabled.then(|| "(disabled)".to_owned()));
-    print_line(&columns.join("  "));
+    say::log(&columns.join("  "));
 }

@@ -2,25 +2,29 @@
 
 use dulse_client::{
     admin::cluster_health::{ClusterHealth, STARTING_LIMIT, fetch_once_started},
-    error::ClientError,
     files::client::Client,
 };
-use dulse_shared::{eprintln, wire::status::HealthState};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, failed},
+    wire::status::HealthState,
+};
 
-use super::{Outcome, say, status::by_message};
+use super::report::by_message;
+use crate::output::say;
 
 /// Prints the findings and notices that need an operator, and fails if there are any. Work in
 /// progress passes. While the cluster is starting, this waits for up to 20 seconds.
-pub async fn status_check(client: &Client) -> Result<Outcome, ClientError> {
-    let status = fetch_once_started(client).await?;
+pub(super) async fn status_check(client: &Client) -> Result<(), Exit> {
+    let status = fetch_once_started(client).await.map_err(failed)?;
     let problems = problems(&status);
     if problems.is_empty() {
-        say::data(&format!("ok: {}", status.state().words()))?;
-        return Ok(Outcome::Done);
+        say::line(&format!("ok: {}", status.state().words()))?;
+        return Ok(());
     }
-    problems.iter().try_for_each(|problem| say::data(problem))?;
+    problems.iter().try_for_each(|problem| say::line(problem))?;
     eprintln!("error: the cluster needs an operator: see `dulse status`");
-    Ok(Outcome::Partial)
+    Err(Exit::Reported)
 }
 
 /// One line for each reason why the check fails.

@@ -1,11 +1,15 @@
-//! `dulse status`, which shows the health of a cluster.
+//! The flags of `dulse status`, which choose its report.
 
 use clap::Args;
 use dulse_cli_roles::flags::{ClientArgs, OutputArgs};
-use dulse_shared::process::Exit;
+use dulse_client::admin::cluster_health::fetch_with_addresses;
+use dulse_shared::process::{Exit, failed};
 
-use super::runtime::to_exit;
-use crate::calls;
+use super::{
+    check::status_check,
+    report::{by_machine, by_process, status_json},
+};
+use crate::output::say;
 
 /// Show the cluster's health, disk usage and machines.
 #[derive(Debug, Args)]
@@ -29,14 +33,19 @@ pub struct StatusArgs {
 }
 
 impl StatusArgs {
-    pub async fn run(&self) -> Result<(), Exit> {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         let client = self.master.connect(None)?;
         if self.check {
-            return to_exit(calls::status_check(&client).await);
+            return status_check(&client).await;
         }
-        if self.verbose {
-            return to_exit(calls::verbose_status(&client).await);
+        let status = fetch_with_addresses(&client).await.map_err(failed)?;
+        if self.output.json {
+            say::json(&status_json(&status))?;
+        } else if self.verbose {
+            say::report(by_process(&status).trim_end())?;
+        } else {
+            say::report(by_machine(&status).trim_end())?;
         }
-        to_exit(calls::status(&client, self.output.json).await)
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use dulse_shared::wire::EventTargetStatus;
 
-use super::table::add_table;
+use crate::output::add_table;
 
 pub(super) fn add_event_targets(text: &mut String, targets: &[EventTargetStatus]) {
     let row = |target: &EventTargetStatus| {

@@ -6,7 +6,7 @@ use dulse_shared::{
     wire::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage},
 };
 
-use super::{table::add_table, utc::to_minute};
+use crate::output::{add_table, utc::to_minute};
 
 pub(super) fn usage_line(usage: &DiskUsage) -> String {
     let [live, garbage, trash, free] = sizes(&usage.total);

@@ -16,7 +16,8 @@ use dulse_shared::{
     },
 };
 
-use super::{masters::role_words, server_rows::shown_server_row, table::add_sparse_table};
+use super::server_rows::shown_server_row;
+use crate::{cluster::role_words, output::add_sparse_table};
 
 /// A volume server, which stands for its disk.
 struct Disk<'a> {

@@ -1,10 +1,6 @@
-//! `dulse status`: whether the data is safe, the health findings, and tables of the machines.
+//! The report of `dulse status`: whether the data is safe, the health findings, and tables of the machines.
 
-use dulse_client::{
-    admin::cluster_health::{self, ClusterHealth, Tolerance},
-    error::ClientError,
-    files::client::Client,
-};
+use dulse_client::admin::cluster_health::{ClusterHealth, Tolerance};
 use dulse_shared::{
     plural::counted,
     size::ByteSize,
@@ -18,41 +14,34 @@ use dulse_shared::{
 use serde_json::{Value, json};
 
 use super::{
-    Outcome, coding,
     event_targets::add_event_targets,
     inventory::{add_inventory, usage_line},
     machines::add_machines,
-    masters::add_masters,
-    say,
     server_rows::shown_server_row,
-    table::add_table,
+};
+use crate::{
+    cluster::add_masters,
+    output::add_table,
+    volume::{coding_summary, savings_line},
 };
 
-/// Prints the cluster's health, leader and machines.
-pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
-    let cluster = cluster_health::fetch_with_addresses(client).await?;
-    if json {
-        say::json(&status_json(&cluster))?;
-    } else {
-        say::report(render(&cluster, add_machines).trim_end())?;
-    }
-    Ok(Outcome::Done)
+/// The cluster's health, leader and machines.
+pub(super) fn by_machine(status: &ClusterHealth) -> String {
+    render(status, add_machines)
+}
+
+/// Like [`by_machine`], with a row for each master, volume server and gateway.
+pub(super) fn by_process(status: &ClusterHealth) -> String {
+    render(status, add_processes)
 }
 
 /// The report as JSON, with the findings and notices as the master sent them.
-fn status_json(report: &ClusterHealth) -> Value {
+pub(super) fn status_json(report: &ClusterHealth) -> Value {
     let mut output = json!(report);
     for (name, value) in &report.verbatim {
         output[name] = value.clone();
     }
     output
-}
-
-/// Like [`status`], with a row for each master, volume server and gateway instead of each machine.
-pub async fn verbose_status(client: &Client) -> Result<Outcome, ClientError> {
-    let status = cluster_health::fetch_with_addresses(client).await?;
-    say::report(render(&status, add_processes).trim_end())?;
-    Ok(Outcome::Done)
 }
 
 fn render(status: &ClusterHealth, add_servers: fn(&mut String, &ClusterHealth)) -> String {
@@ -83,14 +72,14 @@ fn render(status: &ClusterHealth, add_servers: fn(&mut String, &ClusterHealth)) 
     text.extend(inventory.disk_usage.as_ref().map(usage_line));
     match tolerance {
         Some(tolerance) => {
-            text.extend(erasure_coding.as_ref().map(coding::savings_line));
+            text.extend(erasure_coding.as_ref().map(savings_line));
             text += &tolerance_line(tolerance);
         }
-        None => text.extend(erasure_coding.as_ref().map(coding::summary)),
+        None => text.extend(erasure_coding.as_ref().map(coding_summary)),
     }
     let is_stale = notices.iter().any(|notice| notice.code == FindingCode::S3StatusStale.as_str());
     text.extend(s3.as_ref().filter(|_| !is_stale).map(s3_line));
-    let meaning = meaning.iter().filter(|_| health.is_healthy() && safety.is_none());
+    let meaning = meaning.iter().filter(|_| status.is_healthy() && safety.is_none());
     text.extend(meaning.map(|meaning| format!("{meaning}\n")));
     text += &finding_lines(status);
     add_servers(&mut text, status);

@@ -69,7 +69,7 @@ pub struct UndeleteArgs {
 }
 
 impl UndeleteArgs {
-    pub async fn run(self) -> Result<(), Exit> {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
         let Self { collection, until, overwrite, incomplete, dry_run, .. } = self;
         let since = self.since.map(|since| since.time);
         require_order(since, until)?;

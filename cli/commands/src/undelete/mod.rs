@@ -3,4 +3,4 @@
 mod command;
 mod report;
 
-pub use command::UndeleteArgs;
+pub(crate) use command::UndeleteArgs;

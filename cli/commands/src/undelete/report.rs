@@ -1,11 +1,13 @@
 //! Prints a line for each file that an undelete has found, and the totals.
 
-use std::{fmt, io::Write};
+use std::fmt;
 
 use dulse_client::Outcome;
-use dulse_shared::{id::Fid, terminal::escaped};
+use dulse_shared::id::Fid;
 use serde::Serialize;
 use serde_json::{Value, json};
+
+use crate::output::say;
 
 pub(super) struct Report {
     pub(super) is_json: bool,
@@ -73,6 +75,6 @@ impl Report {
     fn print(&self, text: &str, json: &Value) {
         let line: &dyn fmt::Display = if self.is_json { json } else { &text };
         // A closed pipe must not stop an undelete halfway.
-        let _ = writeln!(std::io::stdout(), "{}", escaped(line));
+        say::log(&line.to_string());
     }
 }

@@ -2,32 +2,83 @@
 
 use std::time::Duration;
 
+use clap::Args;
+use dulse_cli_roles::flags::{AdminArgs, OutputArgs};
 use dulse_client::{error::ClientError, files::client::Client, retry::poll_progress};
 use dulse_shared::{
     eprintln,
     id::VolumeId,
     plural::counted,
-    process::progress_bar::Bar,
+    process::{Exit, failed, progress_bar::Bar},
     shell::ShellCommand,
     size::ByteSize,
     terminal::escaped,
     wire::{ChangeCoding, CodedVolume, CodingStage, CodingStatus, ErasureCode, ShardState},
 };
 
-use super::{Outcome, say, table::add_table};
+use crate::{
+    output::{add_table, say},
+    runtime::succeed_if,
+};
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Erasure-code volumes now, or change their code.
+///
+/// An erasure-coded volume serves reads and deletes, and refuses uploads. The work continues if
+/// this command is interrupted; run it again to see progress.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse volume encode 3 4 5\n  \
+    dulse volume encode 3 --code 4+2")]
+pub struct EncodeArgs {
+    /// The volumes' ids.
+    #[arg(value_name = "ID", required = true)]
+    volumes: Vec<VolumeId>,
+    /// Data and parity shards; with one parity shard, a second failure before the repair loses the volume
+    /// [default: that of --erasure-coding, or the automatic one].
+    #[arg(long, value_name = "K+M")]
+    code: Option<ErasureCode>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl EncodeArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let change = |&volume: &VolumeId| ChangeCoding::Encode { volume, code: self.code };
+        let changes: Vec<_> = self.volumes.iter().map(change).collect();
+        change_coding(&self.admin.connect()?, &changes).await
+    }
+}
+
+/// Turn erasure-coded volumes back into replicated ones, or cancel their encoding.
+///
+/// They are then exempt from automatic coding until `dulse volume encode`.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse volume decode 3")]
+pub struct DecodeArgs {
+    /// The volumes' ids.
+    #[arg(value_name = "ID", required = true)]
+    volumes: Vec<VolumeId>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl DecodeArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let change = |&volume: &VolumeId| ChangeCoding::Decode { volume };
+        let changes: Vec<_> = self.volumes.iter().map(change).collect();
+        change_coding(&self.admin.connect()?, &changes).await
+    }
+}
+
 /// Encodes or decodes volumes one after the other, and waits for each.
-pub async fn change_coding(
-    client: &Client,
-    changes: &[ChangeCoding],
-) -> Result<Outcome, ClientError> {
+async fn change_coding(client: &Client, changes: &[ChangeCoding]) -> Result<(), Exit> {
     let mut are_all_done = true;
     for change in changes {
         match convert(client, *change).await {
-            Ok(Ok(done)) => say::data(&done)?,
+            Ok(Ok(done)) => say::line(&done)?,
             Ok(Err(failure)) => {
                 eprintln!("{failure}");
                 are_all_done = false;
@@ -36,10 +87,10 @@ pub async fn change_coding(
                 eprintln!("{error}");
                 are_all_done = false;
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(failed(error)),
         }
     }
-    Ok(Outcome::of(are_all_done))
+    succeed_if(are_all_done)
 }
 
 /// Encodes or decodes one volume, and waits for the end. The inner result is the message for the
@@ -152,24 +203,38 @@ impl ProgressDisplay {
     }
 }
 
-/// Prints the erasure-coded volumes, or the shards of `volume` if it is given.
-pub async fn shards(
-    client: &Client,
+/// List the erasure-coded volumes, or the shards of one.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse volume shards\n  \
+    dulse volume shards 3 --json")]
+pub struct ShardsArgs {
+    /// Show the shards of this volume.
+    #[arg(value_name = "ID")]
     volume: Option<VolumeId>,
-    json: bool,
-) -> Result<Outcome, ClientError> {
-    let mut status = client.erasure_coding(None).await?;
-    status.volumes.retain(|coded| volume.is_none_or(|id| coded.id == id));
-    status.failures.retain(|failure| volume.is_none_or(|id| failure.volume == id));
-    say::result(json, &status, render(&status, volume.is_some()).trim_end())?;
-    let unknown = volume.filter(|_| status.volumes.is_empty());
-    if let Some(id) = unknown {
-        eprintln!("volume {id} is not erasure-coded");
-    }
-    Ok(Outcome::of(unknown.is_none()))
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
 }
 
-pub(super) fn savings_line(status: &CodingStatus) -> String {
+impl ShardsArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let client = self.admin.connect()?;
+        let volume = self.volume;
+        let mut status = client.erasure_coding(None).await.map_err(failed)?;
+        status.volumes.retain(|coded| volume.is_none_or(|id| coded.id == id));
+        status.failures.retain(|failure| volume.is_none_or(|id| failure.volume == id));
+        say::result(self.output.json, &status, render(&status, volume.is_some()).trim_end())?;
+        let unknown = volume.filter(|_| status.volumes.is_empty());
+        if let Some(id) = unknown {
+            eprintln!("volume {id} is not erasure-coded");
+        }
+        succeed_if(unknown.is_none())
+    }
+}
+
+pub(crate) fn savings_line(status: &CodingStatus) -> String {
     let CodingStatus { policy, saved_bytes, coded_volumes, .. } = status;
     let effect = if *saved_bytes < 0 { "more than replicas" } else { "saved" };
     let size = ByteSize(saved_bytes.unsigned_abs());
@@ -178,7 +243,7 @@ pub(super) fn savings_line(status: &CodingStatus) -> String {
 
 /// Describes the space that erasure coding saves, and how many failure domains the cluster can
 /// lose.
-pub(super) fn summary(status: &CodingStatus) -> String {
+pub(crate) fn summary(status: &CodingStatus) -> String {
     let CodingStatus { failure_domains, tolerated_master_failures, .. } = status;
     let mut text = savings_line(status);
     if let Some(tolerated) = status.tolerated_failures {

@@ -6,12 +6,15 @@ use dulse_cli_roles::admin::with_progress;
 use dulse_client::{
     Client, ClientError, EraseOptions, Erased, Observer, listing::DEFAULT_OLDER_THAN,
 };
-use dulse_shared::{eprintln, plural::counted, println, process::Exit};
+use dulse_shared::{eprintln, plural::counted, process::Exit};
 use serde_json::json;
 
-use crate::observer::{Display, failure};
+use crate::{
+    observer::{Display, failure},
+    output::say,
+};
 
-pub(crate) async fn erase(
+pub(super) async fn erase(
     client: &Client,
     is_confirmed: bool,
     older_than: Option<Duration>,
@@ -29,24 +32,24 @@ pub(crate) async fn erase(
     let erased = with_progress(Box::pin(client.erase(&options)), progress).await;
     let Erased { purged, spared, remains, .. } = erased.map_err(to_exit)?;
     if is_json {
-        println!(
-            "{}",
-            json!({"erased": remains.is_empty(), "purged": purged, "spared": spared, "remains": remains})
-        );
+        let is_erased = remains.is_empty();
+        say::json(
+            &json!({"erased": is_erased, "purged": purged, "spared": spared, "remains": remains}),
+        )?;
     } else if remains.is_empty() {
         let purged = counted(purged, "item");
-        println!(
+        say::line(&format!(
             "erased the deleted files, and purged {purged} from the trash; backups keep theirs"
-        );
+        ))?;
     } else {
-        remains.iter().for_each(|what| println!("{what}"));
+        remains.iter().try_for_each(|what| say::line(what))?;
     }
     if spared > 0 && !is_json {
-        println!(
+        say::line(&format!(
             "spared {}, which may belong to an upload in progress: if none is running, repeat the command with \
              --older-than 0",
             counted(spared, "leftover chunk")
-        );
+        ))?;
     }
     if remains.is_empty() {
         return Ok(());

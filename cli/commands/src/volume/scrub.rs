@@ -1,38 +1,45 @@
 //! `dulse volume scrub`: verifies volumes on disk, and prints any corruption.
 
-use dulse_client::{
-    admin::volume_work::{WorkProgress, WorkingServer},
-    error::ClientError,
-    files::client::Client,
-};
+use clap::Args;
+use dulse_cli_roles::flags::{AdminArgs, OutputArgs};
+use dulse_client::admin::volume_work::{WorkProgress, WorkingServer};
 use dulse_shared::{
     id::VolumeId,
-    plural::counted,
-    size::ByteSize,
+    process::{Exit, failed},
     terminal::escaped,
     wire::{ScrubFinding, VolumeScrub, corruption::fid_without_cookie},
 };
 
-use super::{Outcome, work::report};
+use super::work::report;
 
-/// Scrubs one volume or all, and prints a line for each finding.
-pub async fn scrub(
-    client: &Client,
+/// Verify the checksums of stored needles and report corruption.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse volume scrub\n  \
+    dulse volume scrub --volume 3 --json")]
+pub struct ScrubArgs {
+    /// Volume to scrub [default: all].
+    #[arg(long, value_name = "ID")]
     volume: Option<VolumeId>,
-    json: bool,
-) -> Result<Outcome, ClientError> {
-    let scrub = client.start_scrub(volume).await?;
-    report(&scrub, json, |volume| volume.findings.is_empty(), render).await
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl ScrubArgs {
+    /// Scrubs one volume or all, and prints a line for each finding.
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let client = self.admin.connect()?;
+        let scrub = client.start_scrub(self.volume).await.map_err(failed)?;
+        report(&scrub, self.output.json, |volume| volume.findings.is_empty(), render).await
+    }
 }
 
 fn render(done: &WorkProgress<VolumeScrub>) -> String {
     let mut lines = Vec::new();
-    let mut volumes = 0_u64;
-    let mut found = 0_u64;
     for server in &done.servers {
         for scrub in &server.volumes {
-            volumes += 1;
-            found += scrub.findings.len() as u64 + scrub.more_findings;
             lines.extend(scrub.findings.iter().map(|finding| line(server, scrub, finding)));
             if scrub.more_findings > 0 {
                 let volume = scrub.job.volume;
@@ -41,13 +48,7 @@ fn render(done: &WorkProgress<VolumeScrub>) -> String {
             }
         }
     }
-    let verdict = match found {
-        0 => "no errors".to_owned(),
-        _ => counted(found, "corrupt record"),
-    };
-    let volumes = counted(volumes, "volume");
-    let read = ByteSize(done.total_bytes);
-    lines.push(format!("{volumes}, {read} read: {verdict}"));
+    lines.push(VolumeScrub::summary(done.servers.iter().flat_map(|server| &server.volumes)));
     lines.join("\n")
 }
 

@@ -1,10 +1,20 @@
 //! `dulse volume show`: one volume with its replicas and shards.
 
-use dulse_client::{error::ClientError, files::client::Client};
-use dulse_shared::{id::VolumeId, size::ByteSize, terminal::escaped, wire::VolumeReport};
+use clap::Args;
+use dulse_cli_roles::flags::{ClientArgs, OutputArgs};
+use dulse_shared::{
+    id::VolumeId,
+    process::{Exit, failed},
+    size::ByteSize,
+    terminal::escaped,
+    wire::VolumeReport,
+};
 use serde::Deserialize;
 
-use super::{Outcome, collections::label, say, table::add_table};
+use crate::{
+    collection::label,
+    output::{add_table, say},
+};
 
 #[derive(Deserialize)]
 struct Volume {
@@ -33,19 +43,34 @@ struct Shard {
     state: String,
 }
 
-/// Prints a volume's settings, state, replicas and shards.
-pub async fn show_volume(
-    client: &Client,
-    id: VolumeId,
-    json: bool,
-) -> Result<Outcome, ClientError> {
-    let path = format!("/cluster/volumes/{id}");
-    if json {
-        say::json(&client.fetch_from_master::<serde_json::Value>(&path).await?)?;
-    } else {
-        say::report(render(&client.fetch_from_master(&path).await?).trim_end())?;
+/// Show a volume's state, replicas and shards.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse volume show 3")]
+pub struct ShowArgs {
+    /// The volume's id, which is the part of a fid before the comma.
+    #[arg(value_name = "ID")]
+    volume: VolumeId,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl ShowArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let client = self.master.connect(None)?;
+        let path = format!("/cluster/volumes/{}", self.volume);
+        if self.output.json {
+            say::json(
+                &client.fetch_from_master::<serde_json::Value>(&path).await.map_err(failed)?,
+            )?;
+        } else {
+            say::report(
+                render(&client.fetch_from_master(&path).await.map_err(failed)?).trim_end(),
+            )?;
+        }
+        Ok(())
     }
-    Ok(Outcome::Done)
 }
 
 fn render(volume: &Volume) -> String {

@@ -2,50 +2,87 @@
 
 use std::time::Duration;
 
-use dulse_client::{admin::volume_work::WorkProgress, error::ClientError, files::client::Client};
+use clap::Args;
+use dulse_cli_roles::flags::{AdminArgs, OutputArgs, parse_duration, parse_ratio};
+use dulse_client::{
+    admin::{trash::trash_notice, volume_work::WorkProgress},
+    files::client::Client,
+};
 use dulse_shared::{
     eprintln,
     id::VolumeId,
-    net::routes,
-    plural::counted,
+    process::{Exit, failed},
     size::ByteSize,
     terminal::escaped,
-    wire::{VacuumOutcome, VolumeVacuum, undelete::DiskSpace},
+    wire::{VacuumOutcome, VolumeVacuum},
 };
-use futures_util::future::join_all;
 
-use super::{Outcome, work::report};
+use super::{erase::erase, work::report};
 
-const SPACE_LIMIT: Duration = Duration::from_secs(5);
-
-/// Compacts a volume, or all with enough garbage, and prints a line for each.
-pub async fn vacuum(
-    client: &Client,
+/// Compact volumes to reclaim the space of deleted and overwritten needles.
+///
+/// Recently deleted files move to the trash, where `dulse undelete` finds them.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse volume vacuum\n  \
+    dulse volume vacuum --volume 3 --garbage-threshold 0\n  \
+    dulse volume vacuum --erase")]
+pub struct VacuumArgs {
+    /// Volume to vacuum [default: all].
+    #[arg(long, value_name = "ID")]
     volume: Option<VolumeId>,
+    /// Skip volumes at or below this garbage ratio [default: each server's own threshold].
+    #[arg(long, value_name = "RATIO", value_parser = parse_ratio)]
     garbage_threshold: Option<f64>,
-    json: bool,
-) -> Result<Outcome, ClientError> {
-    let vacuum = client.start_vacuum(volume, garbage_threshold).await?;
-    let outcome = report(&vacuum, json, went_well, render).await?;
-    let saved_bytes = if json { 0 } else { saved_bytes(client).await };
-    if saved_bytes > 0 {
-        eprintln!(
-            "the trash keeps {} of deleted files for `dulse undelete`: `df` counts them as used, and \
-             uploads take their space when they need it",
-            ByteSize(saved_bytes)
-        );
-    }
-    Ok(outcome)
+    /// Erase deleted files for good: vacuum all garbage, and empty the trash. Exit code 1 if any may
+    /// remain. Backups keep theirs.
+    // A file's chunks are in other volumes than its fid.
+    #[arg(long, conflicts_with_all = ["garbage_threshold", "volume"])]
+    erase: bool,
+    /// Also erase the deleted volumes and torn tails in the trash, and old chunks whose manifests may be in a
+    /// volume that is gone.
+    #[arg(long, requires = "erase")]
+    yes: bool,
+    /// How long an upload must have stored no chunk before an erase deletes its chunks [default: 2d].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "erase")]
+    older_than: Option<Duration>,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
 }
 
-/// The size of the saved files on the servers that respond.
-async fn saved_bytes(client: &Client) -> u64 {
+impl VacuumArgs {
+    /// Compacts a volume, or all with enough garbage, and prints a line for each.
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let client = self.admin.connect()?;
+        let json = self.output.json;
+        if self.erase {
+            return erase(&client, self.yes, self.older_than, json).await;
+        }
+        let vacuum =
+            client.start_vacuum(self.volume, self.garbage_threshold).await.map_err(failed)?;
+        let outcome = report(&vacuum, json, went_well, render).await;
+        if !matches!(outcome, Ok(()) | Err(Exit::Reported)) {
+            return outcome;
+        }
+        if !json
+            && let Some(notice) = trash_notice(client.peers(), &live_servers(&client).await).await
+        {
+            eprintln!("{notice}");
+        }
+        outcome
+    }
+}
+
+/// The cluster addresses of the running volume servers.
+async fn live_servers(client: &Client) -> Vec<String> {
     let servers = client.health().await.map(|health| health.servers).unwrap_or_default();
-    let alive = servers.iter().filter(|server| server.is_alive());
-    let asked = alive
-        .map(|server| client.peers().fetch(&server.cluster_url, routes::DISK_SPACE, SPACE_LIMIT));
-    let disks = join_all(asked).await.into_iter().flatten().flatten();
-    disks.flat_map(|disk| disk.saved_files).map(|(_, bytes)| bytes).sum()
+    servers
+        .into_iter()
+        .filter(|server| server.is_alive())
+        .map(|server| server.cluster_url)
+        .collect()
 }
 
 fn went_well(vacuum: &VolumeVacuum) -> bool {
@@ -54,21 +91,14 @@ fn went_well(vacuum: &VolumeVacuum) -> bool {
 
 fn render(done: &WorkProgress<VolumeVacuum>) -> String {
     let mut lines = Vec::new();
-    let mut compacted = 0_u64;
-    let mut reclaimed = 0_u64;
     for server in &done.servers {
         for VolumeVacuum { job, last } in &server.volumes {
             let Some(last) = last else { continue };
             let place = format!("volume {} on {}", job.volume, server.server);
             lines.push(format!("{place}: {}", escaped(in_words(last))));
-            if last.error.is_none() {
-                compacted += 1;
-                reclaimed += last.before_bytes.saturating_sub(last.after_bytes);
-            }
         }
     }
-    let volumes = counted(compacted, "volume");
-    lines.push(format!("{volumes} compacted, {} reclaimed", ByteSize(reclaimed)));
+    lines.push(VolumeVacuum::summary(done.servers.iter().flat_map(|server| &server.volumes)));
     lines.join("\n")
 }
 

@@ -4,13 +4,16 @@ use dulse_client::{
     admin::volume_work::{VolumeWork, Work, WorkProgress},
     error::ClientError,
 };
-use dulse_shared::{eprintln, process::progress_bar::Bar};
+use dulse_shared::{
+    eprintln,
+    process::{Exit, failed, progress_bar::Bar},
+};
 use serde_json::json;
 
-use super::{Outcome, say};
+use crate::{output::say, runtime::succeed_if};
 
 /// Polls until the jobs finish, and shows a progress bar meanwhile.
-pub(super) async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientError> {
+async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientError> {
     let mut bar = None;
     let show = |progress: &WorkProgress<W>| {
         bar.get_or_insert_with(|| Bar::new(W::WORD, Some(progress.total_bytes)))
@@ -21,15 +24,15 @@ pub(super) async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<
     done
 }
 
-/// Waits for the jobs and prints the result. Returns `Partial` if a volume fails `is_well` or a
+/// Waits for the jobs and prints the result. Fails if a volume fails `is_well` or a
 /// replica was skipped.
 pub(super) async fn report<W: VolumeWork>(
     work: &Work<W>,
     json: bool,
     is_well: impl Fn(&W) -> bool,
     render: impl Fn(&WorkProgress<W>) -> String,
-) -> Result<Outcome, ClientError> {
-    let done = watch(work).await?;
+) -> Result<(), Exit> {
+    let done = watch(work).await.map_err(failed)?;
     let missing = work.missing();
     let is_well = done.servers.iter().flat_map(|server| &server.volumes).all(is_well);
     let mut text = render(&done);
@@ -42,5 +45,5 @@ pub(super) async fn report<W: VolumeWork>(
     }
     let value = json!({ W::OUTCOME: is_well, "servers": done.servers, "missing": missing });
     say::result(json, &value, &text)?;
-    Ok(Outcome::of(is_well && omissions.is_empty()))
+    succeed_if(is_well && omissions.is_empty())
 }
