@@ -3,7 +3,10 @@
 //!
 //! The escapes are those of JSON, so an escaped line of JSON keeps its values.
 
-use std::fmt::{self, Display, Write};
+use std::{
+    fmt::{self, Display, Write},
+    io::{self, Write as _},
+};
 
 /// Whether a character controls a terminal, ends a line, or changes the direction of text.
 pub fn is_hidden(character: char) -> bool {
@@ -30,20 +33,19 @@ pub fn prose(text: impl Display) -> impl Display {
     Escaped { text, needs_escape: |character| character == '`' || is_hidden(character) }
 }
 
-/// Like `std`'s macro, for one [`escaped`] line.
-#[macro_export]
-macro_rules! println {
-    ($($format:tt)+) => {
-        ::std::println!("{}", $crate::terminal::escaped(::std::format_args!($($format)+)))
-    };
-}
-
-/// Like `std`'s macro, for one [`escaped`] line.
+/// Like `std`'s macro, for one [`escaped`] line. It does not panic if standard error is a closed pipe.
 #[macro_export]
 macro_rules! eprintln {
     ($($format:tt)+) => {
-        ::std::eprintln!("{}", $crate::terminal::escaped(::std::format_args!($($format)+)))
+        $crate::terminal::print_message(::std::format_args!($($format)+))
     };
+}
+
+/// Prints one [`escaped`] line to standard error.
+pub fn print_message(message: fmt::Arguments<'_>) {
+    let line = format!("{}\n", escaped(message));
+    // There is nowhere to report that standard error is gone.
+    drop(io::stderr().write_all(line.as_bytes()));
 }
 
 struct Escaped<T> {

@@ -14,6 +14,7 @@
     clippy::panic,
     reason = "a test fails by panicking"
 )]
+#![allow(clippy::print_stdout, reason = "a test prints what explains its failure")]
 
 mod body;
 mod catalog_file;

@@ -1,5 +1,5 @@
 //! Keeps names from becoming commands or control sequences: no format string builds a command, and
-//! commands print through the macros that escape.
+//! commands print messages through the macro that escapes.
 
 use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::Visit;
@@ -84,18 +84,18 @@ fn formatted_commands(file: &RustFile) -> Vec<String> {
         .collect()
 }
 
+/// Clippy forbids the macros that print to standard output.
 fn raw_prints(file: &RustFile) -> Vec<String> {
     if !PRINTERS.iter().any(|it| file.path.starts_with(it)) || !file.text.contains("print") {
         return Vec::new();
     }
     let paths = named_paths(&file.production);
     let is_raw = |(name, _): &(String, usize)| {
-        ["print", "println", "eprint", "eprintln"].contains(&&**name)
+        ["eprint", "eprintln"].contains(&&**name)
             && !paths.iter().any(|(path, _)| *path == format!("dulse_shared::{name}"))
     };
-    let violation = |(_, line)| {
-        format!("{}:{line}: import `println` or `eprintln` from `dulse_shared`", file.path)
-    };
+    let violation =
+        |(_, line)| format!("{}:{line}: import `eprintln` from `dulse_shared`", file.path);
     Macros::of(file).names.into_iter().filter(is_raw).map(violation).collect()
 }
 
@@ -116,9 +116,9 @@ mod tests {
 
     #[test]
     fn a_print_that_does_not_escape_is_found() {
-        let bad = "fn a() { println!(\"a\"); eprintln!(\"b\"); }";
+        let bad = "fn a() { eprint!(\"a\"); eprintln!(\"b\"); }";
         assert_eq!(raw_prints(&parse("cli/src/a.rs", bad)).len(), 2);
-        let better = format!("use dulse_shared::println;\n{bad}");
+        let better = format!("use dulse_shared::eprintln;\n{bad}");
         assert_eq!(raw_prints(&parse("cli/src/a.rs", &better)).len(), 1);
     }
 }

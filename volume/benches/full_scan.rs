@@ -4,6 +4,8 @@
 //! its index; `open DIR` opens it and says how long that took, after which the index is removed again.
 //! What the page cache holds is for the caller to see to.
 
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+
 #[path = "rig.rs"]
 mod rig;
 

@@ -1,5 +1,7 @@
 //! One workload of `scripts/check codec`, which measures this process's CPU time.
 
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+
 use std::{error::Error, hint::black_box};
 
 use dulse_shared_codec::{Code, Kernel};

@@ -8,7 +8,7 @@ use std::{
 
 use clap::error::{ContextKind, ContextValue};
 
-use crate::terminal::{escaped, escaped_lines};
+use crate::terminal::{escaped, escaped_lines, print_message};
 
 /// Why the program ends without success.
 #[derive(Debug)]
@@ -42,11 +42,11 @@ impl Exit {
                 ExitCode::from(code)
             }
             Self::Usage(reason) => {
-                eprintln!("error: {}", escaped(without_urls(&reason)));
+                print_message(format_args!("error: {}", without_urls(&reason)));
                 ExitCode::from(2)
             }
             Self::Failed(reason) => {
-                eprintln!("error: {}", escaped(reason));
+                print_message(format_args!("error: {reason}"));
                 ExitCode::FAILURE
             }
             Self::Reported => ExitCode::FAILURE,

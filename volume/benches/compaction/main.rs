@@ -5,6 +5,8 @@
 //! fills a volume, deletes every other needle, and compacts it while one writer writes on. It needs
 //! one and a half times that much disk.
 
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+
 #[path = "../needle_map/memory.rs"]
 mod memory;
 #[path = "../rig.rs"]

@@ -4,6 +4,8 @@
 //! `cargo bench -p dulse-volume --bench needle_map -- [--needles N] [WORKLOAD]...` prints a table;
 //! `scripts/check needle-map` is the way to run it.
 
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+
 mod histogram;
 mod memory;
 mod opening;
