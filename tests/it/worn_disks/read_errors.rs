@@ -91,7 +91,7 @@ fn scenario_no_read_waits_for_the_search_of_slow_bad_sectors() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_files_read_again_without_a_scrub_once_their_sectors_do() {
+fn scenario_files_are_served_again_without_a_scrub_once_their_bad_sectors_become_readable() {
     let cluster = Cluster::start(1, 0);
     let mut volume = Volume::create(&cluster, 1, 1, "passing errors".to_owned());
     add_bad_sectors(&cluster, &mut volume, 8);

@@ -36,5 +36,5 @@ pub use needle::{
 };
 pub use offset::{Offset, OffsetWidth};
 pub(crate) use own_pairs::{DraftMark, mark_chunk, split_pairs};
-pub(crate) use stamp::{are_counts, had_at_most_uncommitted, stamp_after};
+pub(crate) use stamp::{had_at_most_uncommitted, may_be_consecutive, stamp_after};
 pub use superblock::{SUPERBLOCK_LEN, Superblock};

@@ -20,9 +20,10 @@ pub(crate) fn had_at_most_uncommitted(stamp: Ts, count: u64) -> bool {
     uncommitted < COUNT_MASK && uncommitted <= count
 }
 
-/// Whether two adjacent records can both have a count. It grows by at most one with each record, unlike
-/// the clock's bits that releases up to 0.4.0 left there.
-pub(crate) fn are_counts(stamp: Ts, next: Ts) -> bool {
+/// Whether the low bits of two adjacent records' stamps can both be counts of uncommitted records. That
+/// count grows by at most one from a record to the next. Releases up to 0.4.0 left the clock's bits
+/// there, which can grow by more.
+pub(crate) fn may_be_consecutive(stamp: Ts, next: Ts) -> bool {
     next.0 & COUNT_MASK <= (stamp.0 & COUNT_MASK).saturating_add(1)
 }
 

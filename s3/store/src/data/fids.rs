@@ -37,7 +37,7 @@ use crate::{
 
 /// How long the gateway stops asking for local volumes after a write failed. The masters would
 /// otherwise choose the failed volume again until they notice.
-const LOCALITY_PAUSE: Duration = Duration::from_secs(3);
+const LOCAL_PREFERENCE_PAUSE: Duration = Duration::from_secs(3);
 /// How long the open batches are used without another attempt, after opening a new one failed.
 const OPENING_PAUSE: Duration = Duration::from_secs(5);
 /// The maximum number of batches that the commit which opens another closes.
@@ -96,7 +96,7 @@ impl FidAllocator {
         // Fail early while a migration pauses writes. Otherwise each retry would leave a needle
         // that nothing can release.
         store.catalog().check_writable()?;
-        if store.clock.boot() < self.pool.lock().locality_paused_until {
+        if store.clock.boot() < self.pool.lock().prefers_local_from {
             class = SizeClass::Large;
         }
         loop {
@@ -164,14 +164,14 @@ impl FidAllocator {
     /// has an effect.
     pub(crate) fn avoid_stalled_disk(&self, now: BootTime) {
         let mut pool = self.pool.lock();
-        if now >= pool.locality_paused_until {
+        if now >= pool.prefers_local_from {
             pool.retire(|_| true);
         }
     }
 
     /// Stops preferring local volumes for a while, because they may all be failing.
-    pub(crate) fn pause_locality(&self, now: BootTime) {
-        self.pool.lock().locality_paused_until = now.plus(LOCALITY_PAUSE);
+    pub(crate) fn suspend_local_preference(&self, now: BootTime) {
+        self.pool.lock().prefers_local_from = now.plus(LOCAL_PREFERENCE_PAUSE);
     }
 
     /// Commits a transaction that references new needles, on the condition that their batches are

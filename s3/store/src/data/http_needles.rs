@@ -104,16 +104,10 @@ impl NeedleStore for HttpNeedles {
     }
 
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()> {
-        self.put_offering(fid, record, body.into(), size).await
+        self.put_body(fid, record, body.into(), size).await
     }
 
-    async fn put_offering(
-        &self,
-        fid: Fid,
-        record: &Record,
-        body: NeedleBody,
-        size: u64,
-    ) -> Result<()> {
+    async fn put_body(&self, fid: Fid, record: &Record, body: NeedleBody, size: u64) -> Result<()> {
         let query = if record.is_manifest() { "?cm=true" } else { "" };
         let mut request = self
             .request(Method::PUT, fid, query, record.is_manifest())
@@ -139,7 +133,7 @@ impl NeedleStore for HttpNeedles {
         Ok(())
     }
 
-    async fn await_detour(&self, fid: Fid, may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
+    async fn await_stalled_disk(&self, fid: Fid, may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
         let volume = fid.volume;
         loop {
             tokio::time::sleep(DETOUR_INTERVAL).await;

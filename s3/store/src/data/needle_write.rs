@@ -40,8 +40,8 @@ pub(super) async fn store_needle(
         let is_last = failed.len() + 1 == MAX_ATTEMPTS;
         let stored = tokio::select! {
             biased;
-            stored = needles.put_offering(needle.fid, record, body, size) => stored,
-            error = needles.await_detour(needle.fid, &may_leave), if !is_last => {
+            stored = needles.put_body(needle.fid, record, body, size) => stored,
+            error = needles.await_stalled_disk(needle.fid, &may_leave), if !is_last => {
                 fids.avoid_stalled_disk(store.clock.boot());
                 Err(error)
             }
@@ -52,7 +52,7 @@ pub(super) async fn store_needle(
         };
         fids.avoid(&needle);
         body = next_body().filter(|_| !is_last).ok_or(error)?;
-        fids.pause_locality(store.clock.boot());
+        fids.suspend_local_preference(store.clock.boot());
         needles.pause(doubled(FIRST_PAUSE, failed.len() as u32, Duration::MAX)).await;
         failed.push(needle);
     }

@@ -92,21 +92,15 @@ pub trait NeedleStore: Send + Sync {
     /// Stores a needle durably. After an error, the needle may still exist, or may appear later.
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
 
-    /// Like [`Self::put`], and offers custody of the body to a volume server in this process. The
-    /// default, for simulations, never takes it.
-    async fn put_offering(
-        &self,
-        fid: Fid,
-        record: &Record,
-        body: NeedleBody,
-        size: u64,
-    ) -> Result<()> {
+    /// Like [`Self::put`], for a [`NeedleBody`], whose custody a volume server in this process may
+    /// take over. The default, for simulations, sends only its data.
+    async fn put_body(&self, fid: Fid, record: &Record, body: NeedleBody, size: u64) -> Result<()> {
         self.put(fid, record, body.data, size).await
     }
 
     /// Resolves with an error once a write to `fid` should restart on another volume, because its
     /// disk has stalled. The masters are polled only while `may_leave` returns true.
-    async fn await_detour(&self, _fid: Fid, _may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
+    async fn await_stalled_disk(&self, _fid: Fid, _may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
         std::future::pending().await
     }
 

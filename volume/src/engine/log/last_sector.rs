@@ -1,8 +1,10 @@
 //! Moves the end of the log past a bad sector, where nothing can be appended.
 //!
-//! The sector is not written, because its files may be read later. Index rows of tombstones, for keys
-//! that the volume does not have, stand for the rest of it. They are not log records, so the other
-//! replicas need not know them: as after a compaction, this replica's log begins anew.
+//! The sector is not overwritten, because it may become readable again, and its files with it. The
+//! log skips the remaining bytes of the sector instead. The index must account for every byte of the
+//! log, so it gets *fillers* for the skipped bytes: rows that look like tombstones, with keys that no
+//! needle has. A filler has no record in the log, so the other replicas need not know of it. As after
+//! a compaction, this replica's log begins anew.
 //!
 //! A crash can leave these states:
 //! 1. Zeros follow the sector. They count as preallocation.

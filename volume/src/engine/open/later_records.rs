@@ -1,12 +1,14 @@
 //! What the valid records after an invalid one tell about it.
 //!
-//! A power cut can tear only uncommitted records, and each stamp counts those before it.
+//! A power cut can tear only records that were not yet committed. The low bits of a record's stamp say
+//! how many of the records before it were uncommitted when it was written. If that number does not
+//! reach back to the invalid record, the invalid one was durable, and has been damaged since.
 
 use std::io;
 
 use crate::{
     engine::records::{Scanned, Scanner},
-    format::{TOMBSTONE_LEN, are_counts, had_at_most_uncommitted},
+    format::{TOMBSTONE_LEN, had_at_most_uncommitted, may_be_consecutive},
 };
 
 /// Whether a later record proves that the invalid one at `offset` was committed, and so durable.
@@ -19,8 +21,9 @@ pub(super) fn was_committed(scanner: &mut Scanner<'_>, offset: u64) -> io::Resul
         }
         between += 1;
         let end = record.offset + record.len;
-        found =
-            scanner.search_from(end)?.filter(|it| it.offset > end || are_counts(record.ts, it.ts));
+        found = scanner
+            .search_from(end)?
+            .filter(|it| it.offset > end || may_be_consecutive(record.ts, it.ts));
     }
     Ok(false)
 }

@@ -42,7 +42,7 @@ pub(super) struct Pool {
     pub(super) active: Vec<Arc<OpenBatch>>,
     pub(super) retired: Vec<Arc<OpenBatch>>,
     turn: usize,
-    pub(super) locality_paused_until: BootTime,
+    pub(super) prefers_local_from: BootTime,
     pub(super) opening_paused_until: BootTime,
     /// The most recent opening of a batch, indexed by [`SizeClass`].
     last_openings: [LastOpening; 2],
@@ -135,7 +135,7 @@ impl Pool {
                 (MAX_BATCH_FIDS, bytes.clamp(MIN_LARGE_BATCH_BYTES, MAX_LARGE_BATCH_BYTES))
             }
         };
-        FidRequest { count, total_bytes, prefers_local: now >= self.locality_paused_until }
+        FidRequest { count, total_bytes, prefers_local: now >= self.prefers_local_from }
     }
 
     pub(super) fn take(&mut self, class: SizeClass, size: u64) -> Option<NewNeedle> {
