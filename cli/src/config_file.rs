@@ -2,8 +2,9 @@
 //!
 //! `volume.size-limit`, `volume_size_limit` and a table `[volume]` with `size_limit` all mean
 //! `--volume-size-limit`. Settings become flags of the command, so one parser validates them
-//! whatever their source. A key takes effect, is overridden, or is an error. The one exception is
-//! that commands that run no server skip the servers' settings.
+//! whatever their source. A key takes effect, is overridden, or is an error. There are two
+//! exceptions: commands that run no server skip the servers' settings, and `dulse volume` skips the
+//! other roles' settings in a cluster's file.
 
 use std::{
     any::TypeId,
@@ -33,23 +34,24 @@ fn parse(
 ) -> Result<(), String> {
     let table: Table = text.parse().map_err(|error| syntax_error(text, &error))?;
     let entries = entries("", &table);
+    let for_command = roles.filter(|roles| roles.is_for_command());
     if let Some(flag) = settings.flag("master").filter(|flag| !settings.is_overridden(flag))
-        && let Some(masters) = roles.and_then(|roles| roles.masters(&entries))
+        && let Some(masters) = for_command.and_then(|roles| roles.masters(&entries))
     {
         settings.add(flag, masters.as_ref())?;
     }
-    let is_servers_file = roles.is_some_and(|roles| {
+    let is_servers_file = for_command.is_some_and(|roles| {
         entries.iter().any(|(key, _)| settings.flag(key).is_none() && roles.have_flag(key))
     });
-    for (key, value) in entries {
+    for (key, value) in &entries {
         // A server's threshold is for automatic vacuums, and may turn them off, so a command does
         // not take it.
         if is_servers_file && key == "garbage-threshold" {
             continue;
         }
-        let Some(flag) = settings.flag(&key) else {
-            if !roles.is_some_and(|roles| roles.have_flag(&key)) {
-                settings.add_unknown(&key)?;
+        let Some(flag) = settings.flag(key) else {
+            if !roles.is_some_and(|roles| roles.may_skip(key, &entries)) {
+                settings.add_unknown(key)?;
             }
             continue;
         };

@@ -1,5 +1,5 @@
-//! Lets a client command use a server's configuration file: it recognizes the servers' keys, and
-//! derives `--master` from them.
+//! Lets a client command or an added volume server use a server's configuration file. It recognizes
+//! the servers' keys, and derives a command's `--master` from them.
 
 use std::net::IpAddr;
 
@@ -14,15 +14,37 @@ use super::settings::find_flag;
 
 const ROLES: [&str; 4] = ["server", "master", "volume", "s3"];
 
-/// Looks up the flags of the commands that run servers. Holds the root command.
-pub(super) struct ServerCommands<'a>(&'a Command);
+/// Looks up the flags of the commands that run servers.
+pub(super) struct ServerCommands<'a> {
+    root: &'a Command,
+    /// Whether `dulse volume` reads the file, instead of a command that runs no server.
+    is_for_volume_server: bool,
+}
 
 impl<'a> ServerCommands<'a> {
     /// Returns the server commands whose settings the command `name` may skip. `None` if `name`
-    /// itself runs a server, which must not ignore any setting.
+    /// runs a master or a gateway, which must not ignore any setting.
     pub(super) fn other_than(root: &'a Command, name: &str) -> Option<Self> {
         let is_role = name.strip_prefix("dulse ").is_some_and(|name| ROLES.contains(&name));
-        (!is_role).then_some(Self(root))
+        let is_for_volume_server = name == "dulse volume";
+        (!is_role || is_for_volume_server).then_some(Self { root, is_for_volume_server })
+    }
+
+    /// Whether the reader of `entries` may skip `key`, for which it has no flag. A volume server
+    /// skips keys only in a cluster's file, whose `peers` name the masters. In another file, a key
+    /// such as `master-port` may be meant to name them.
+    pub(super) fn may_skip(&self, key: &str, entries: &[(String, &Value)]) -> bool {
+        if self.is_for_volume_server {
+            let has_peers = entries.iter().any(|(key, it)| key == "peers" && !text(it).is_empty());
+            has_peers && self.has_flag("server", key)
+        } else {
+            self.have_flag(key)
+        }
+    }
+
+    /// Whether the reader of the file runs no server.
+    pub(super) fn is_for_command(&self) -> bool {
+        !self.is_for_volume_server
     }
 
     pub(super) fn have_flag(&self, key: &str) -> bool {
@@ -30,7 +52,7 @@ impl<'a> ServerCommands<'a> {
     }
 
     fn has_flag(&self, role: &str, key: &str) -> bool {
-        self.0.find_subcommand(role).and_then(|role| find_flag(role, key)).is_some()
+        self.root.find_subcommand(role).and_then(|role| find_flag(role, key)).is_some()
     }
 
     /// Derives the `--master` value that reaches the server configured by `entries`. `None` if they

@@ -16,7 +16,8 @@ const LENGTHS: RangeInclusive<usize> = 16..=1_024;
 #[derive(Clone, Debug, Args)]
 pub struct AdminTokenArgs {
     /// File containing a token that makes its sender a trusted client, and an administrator of the admin pages;
-    /// /vol/grow, /vol/vacuum and /col/delete then require it. Use the same on every master.
+    /// /vol/grow, /vol/vacuum and /col/delete then require it, unless a write key or --s3-only disables them.
+    /// Use the same on every master.
     #[arg(long, value_name = "FILE", env = "DULSE_ADMIN_TOKEN_FILE")]
     admin_token_file: Option<PathBuf>,
 }
