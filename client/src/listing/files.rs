@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, io, time::SystemTime};
 
 use dulse_shared::{
+    form::{is_generic_type, type_of_extension},
     id::{Collection, Fid},
     wire::listing::ListedNeedle,
 };
@@ -40,6 +41,8 @@ pub struct ListedFile {
     pub written: SystemTime,
     pub deleted: Option<SystemTime>,
     pub name: String,
+    /// The stored content type, or if that says nothing, the type of the name's extension, as in a
+    /// download.
     pub mime: String,
     pub metadata: BTreeMap<String, String>,
     pub chunks: Vec<Fid>,
@@ -49,6 +52,11 @@ impl ListedFile {
     pub(crate) fn new(collection: &Collection, needle: ListedNeedle) -> Self {
         let ListedNeedle { fid, size, stamp, name, mime, metadata, chunks, .. } = needle;
         let collection = collection.clone();
+        let mime = if is_generic_type(mime.as_bytes()) {
+            type_of_extension(&name).unwrap_or(mime)
+        } else {
+            mime
+        };
         Self {
             fid,
             collection,

@@ -81,6 +81,11 @@ impl FileInfo {
     }
 }
 
+/// Whether a stored content type says nothing about its file, so that the file's name decides.
+pub fn is_generic_type(stored: &[u8]) -> bool {
+    stored.is_empty() || stored.starts_with(OCTET_STREAM.as_bytes())
+}
+
 /// The content type for a file name's extension. `None` if there is no extension, or it maps to no
 /// specific type. Text is declared as UTF-8, or browsers would assume a legacy encoding.
 pub fn type_of_extension(name: &str) -> Option<String> {

@@ -13,7 +13,7 @@ mod text;
 
 pub use disposition::{disposition, file_name};
 pub use fields::FormFields;
-pub use file_info::{FileInfo, OCTET_STREAM, check_md5, type_of_extension};
+pub use file_info::{FileInfo, OCTET_STREAM, check_md5, is_generic_type, type_of_extension};
 pub use file_reader::{FileEvent, FileReader, boundary, is_form};
 pub use metadata::Metadata;
 pub use parameters::{InvalidFileName, Parameters, base_name};

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use dulse_shared::{
-    form::{OCTET_STREAM, disposition, type_of_extension},
+    form::{OCTET_STREAM, disposition, is_generic_type, type_of_extension},
     net::{
         caching::Vary,
         conditional::{Validators, http_date},
@@ -136,9 +136,7 @@ impl HeaderInputs<'_> {
 
     /// The stored content type, or else the type that the file name's extension suggests.
     pub(super) fn content_type(&self) -> HeaderValue {
-        let stored = self.meta.mime.as_ref();
-        let stored =
-            stored.filter(|mime| !mime.is_empty() && !mime.starts_with(OCTET_STREAM.as_bytes()));
+        let stored = self.meta.mime.as_ref().filter(|mime| !is_generic_type(mime));
         if let Some(Ok(mime)) = stored.map(|mime| HeaderValue::from_maybe_shared(mime.clone())) {
             return mime;
         }
