@@ -161,10 +161,10 @@ async fn serve_compressed(
     if let Some(response) = plain.unmet_condition() {
         return Ok(response);
     }
-    let found = if plain.wants_one_range(needle.data_len()) {
-        Ok(Found::Large(needle))
-    } else {
+    let found = if plain.needs_all_data(needle.data_len()) {
         Found::Large(needle).into_whole_if_small().await
+    } else {
+        Ok(Found::Large(needle))
     };
     match found.map_err(|error| read_problem(path.fid, &error))? {
         Found::Whole(needle) => plain.with_data(needle.data).await,

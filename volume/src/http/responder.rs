@@ -83,9 +83,12 @@ impl<'a> Responder<'a> {
                 && stored_gzip::is_textual(self.described.content_type().as_bytes()))
     }
 
-    /// Whether the client wants one part of `len` bytes, so that the rest need not be decompressed.
-    pub(super) fn wants_one_range(&self, len: u64) -> bool {
-        matches!(self.selection(len), Selection::Parts(parts) if parts.len() == 1)
+    /// Whether the response needs all `len` bytes of the data. HEAD needs none of them, and a single
+    /// range only its own, so the rest need not be decompressed.
+    pub(super) fn needs_all_data(&self, len: u64) -> bool {
+        let is_one_range =
+            matches!(self.selection(len), Selection::Parts(parts) if parts.len() == 1);
+        !self.is_head() && !is_one_range
     }
 
     /// Serves the stored bytes of a needle that dulse has compressed.
@@ -358,4 +361,29 @@ fn unsatisfiable(len: u64) -> Response {
         response.headers_mut().insert(header::CONTENT_RANGE, value);
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::Request;
+
+    use super::*;
+
+    #[test]
+    fn head_and_a_single_range_do_not_need_all_data() {
+        for (method, range, needs_all) in [
+            (Method::GET, None, true),
+            (Method::GET, Some("bytes=0-1,50-51"), true),
+            (Method::GET, Some("bytes=0-1"), false),
+            (Method::HEAD, None, false),
+        ] {
+            let mut request = Request::new(()).into_parts().0;
+            request.method = method;
+            request.headers.extend(range.map(|it| (header::RANGE, HeaderValue::from_static(it))));
+            let path = NeedlePath::parse("/3,01637037d6").unwrap();
+            let meta = NeedleMeta::default();
+            let responder = Responder::new(&request, path, &meta, "\"0\"");
+            assert_eq!(responder.needs_all_data(100), needs_all, "{request:?}");
+        }
+    }
 }
