@@ -1,5 +1,7 @@
 //! How `--help` is arranged: the commands of the guide first, and no second spellings.
 
+use std::collections::BTreeSet;
+
 use crate::harness::{dulse, run};
 
 /// The `--help` of a command, such as `s3 key add`.
@@ -18,6 +20,15 @@ pub fn command_groups(help: &str) -> Vec<(&str, Vec<&str>)> {
         (heading == "Commands" || heading.ends_with(" commands")).then_some((heading, names))
     });
     groups.collect()
+}
+
+/// The commands below `parent` that do something themselves, by their help.
+pub fn commands_below(parent: &str) -> BTreeSet<String> {
+    let help = help_of(parent);
+    let children: Vec<&str> = command_groups(&help).into_iter().flat_map(|(_, it)| it).collect();
+    let is_runnable = children.is_empty() || ["s3", "volume"].contains(&parent);
+    let below = children.iter().flat_map(|it| commands_below(format!("{parent} {it}").trim()));
+    below.chain(is_runnable.then(|| parent.to_owned())).collect()
 }
 
 #[test]

@@ -12,6 +12,7 @@
     clippy::panic,
     reason = "a test fails by panicking"
 )]
+#![allow(clippy::print_stdout, reason = "a test prints what explains its failure")]
 
 mod admin_pages;
 mod backup;
@@ -25,6 +26,7 @@ mod client_library;
 mod cluster_commands;
 mod cluster_port;
 mod cluster_secret;
+mod command_output;
 mod commands;
 mod compat;
 mod compression;

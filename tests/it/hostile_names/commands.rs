@@ -13,7 +13,7 @@ use super::{
 use crate::{
     backup::commands::command,
     harness::{Server, eventually, run},
-    help::{command_groups, help_of},
+    help::commands_below,
     s3_client::Caller,
     site::LIMIT,
 };
@@ -200,15 +200,6 @@ impl World {
         assert!(output.status.success(), "{words}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
-}
-
-/// The commands below `parent` that do something themselves, by their help.
-fn commands_below(parent: &str) -> BTreeSet<String> {
-    let help = help_of(parent);
-    let children: Vec<&str> = command_groups(&help).into_iter().flat_map(|(_, it)| it).collect();
-    let is_runnable = children.is_empty() || ["s3", "volume"].contains(&parent);
-    let below = children.iter().flat_map(|it| commands_below(format!("{parent} {it}").trim()));
-    below.chain(is_runnable.then(|| parent.to_owned())).collect()
 }
 
 /// Checks what a command has printed, and returns what it did with the names.
