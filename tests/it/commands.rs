@@ -1,6 +1,8 @@
 //! The client commands against a real server: their output, their effects and their exit codes.
 
 use std::{
+    ffi::OsStr,
+    os::unix::ffi::OsStrExt,
     path::Path,
     process::{Command, Output},
     time::Duration,
@@ -271,6 +273,61 @@ fn collections_have_volumes_of_their_own_and_other_replications_are_refused() {
     assert_ne!(volume(&line), volume(&plain));
     desk.refusal_of(&["put", "a", "--replication", "001"], 1, &["001"]);
     desk.refusal_of(&["put", "a", "--collection", "../x"], 2, &["--collection"]);
+}
+
+#[test]
+fn lookup_and_scrub_name_the_server_behind_a_proxy() {
+    let server = Server::builder().flag("--public-url=127.0.0.1/files").start();
+    let desk = Desk { server, scratch: tempfile::tempdir().unwrap() };
+    let fid = desk.put("a", b"x");
+    let volume = fid.split(',').next().unwrap();
+    let json: Value = serde_json::from_str(&desk.stdout_of(&["lookup", volume, "--json"])).unwrap();
+    assert_eq!(json["locations"][0]["publicUrl"], "127.0.0.1/files");
+    let address = json["locations"][0]["url"].as_str().unwrap();
+    assert_eq!(desk.stdout_of(&["lookup", volume]), format!("http://{address}\n"));
+    assert_eq!(desk.stdout_of(&["lookup", &fid]), format!("http://{address}/{fid}\n"));
+    let scrub: Value =
+        serde_json::from_str(&desk.stdout_of(&["volume", "scrub", "--json"])).unwrap();
+    assert_eq!(scrub["servers"][0]["server"], address);
+}
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs file names that are not UTF-8")]
+fn put_tells_apart_the_paths_that_are_not_utf_8() {
+    let desk = Desk::new();
+    let dir = desk.scratch.path().join("old");
+    std::fs::create_dir(&dir).unwrap();
+    for name in [b"caf\xe8", b"caf\xe9"] {
+        std::fs::write(dir.join(OsStr::from_bytes(name)), name).unwrap();
+    }
+    let path_in = |line: &str| {
+        let stored: Value = serde_json::from_str(line).unwrap();
+        stored["path"].as_str().unwrap().to_owned()
+    };
+    let mut paths: Vec<_> =
+        desk.stdout_of(&["put", "-r", "--json", "old"]).lines().map(path_in).collect();
+    paths.sort();
+    assert_eq!(paths, [r"old/caf\xE8", r"old/caf\xE9"]);
+    let columns = desk.stdout_of(&["put", "-r", "old"]);
+    assert!(paths.iter().all(|path| columns.contains(path)), "{columns}");
+}
+
+#[test]
+fn ls_shows_the_type_with_which_a_live_or_deleted_file_is_served() {
+    let desk = Desk::new();
+    let file = crate::needles::try_assign(&desk.server, "").ok().unwrap();
+    let headers = [
+        ("content-type", "application/octet-stream"),
+        ("content-disposition", "inline; filename=cat.png"),
+    ];
+    assert_eq!(http::send(Method::PUT, &file.url, &headers, b"a picture".to_vec()).status, 201);
+    assert_eq!(http::get(&file.url).header("content-type").unwrap(), "image/png");
+    let live = desk.stdout_of(&["ls"]);
+    desk.stdout_of(&["delete", &file.fid]);
+    let deleted = desk.run(&["ls", "--deleted"]).stdout;
+    for listing in [live, String::from_utf8(deleted).unwrap()] {
+        assert!(listing.ends_with("\timage/png\tcat.png\n"), "{listing}");
+    }
 }
 
 #[test]

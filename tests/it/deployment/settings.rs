@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use super::{LIMIT, command, succeed};
 use crate::{
-    harness::{Server, eventually, free_port},
+    harness::{Role, Server, eventually, free_port},
     masters::submit,
 };
 
@@ -53,6 +53,31 @@ fn commands_find_the_cluster_by_the_configuration_file_of_its_server() {
     fs::write(&file, "scrub-rat = '5MB'").unwrap();
     let (code, text) = command(&["status", &config]);
     assert!(code == 2 && text.contains("scrub-rat"), "{text}");
+}
+
+#[test]
+fn an_added_volume_server_skips_the_other_roles_keys_only_in_the_file_of_a_cluster() {
+    let server = Server::builder().start();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let config = format!("--config={}", file.path().display());
+    let volume_server = || Server::builder().role(Role::Volume).flag(&config);
+    let peers = format!("peers = '{}'\n", server.master_address());
+    let others = "admin-token-file = 'admin.token'\nmaster-dir = 'ssd'\ns3-domain = 's3.test'\n";
+
+    fs::write(&file, format!("{peers}{others}rack = 'added'")).unwrap();
+    let _added = volume_server().start();
+    let master = format!("--master={}", server.master_address());
+    eventually("the added server's rack", LIMIT, || {
+        command(&["status", "--verbose", &master]).1.contains("added").then_some(())
+    });
+
+    let without_peers = format!("master = '{}'\n{others}", server.master_address());
+    for (text, key) in [(without_peers, "admin-token-file"), (peers + "rak = 'a'", "rak")] {
+        fs::write(&file, text).unwrap();
+        let output = volume_server().run_to_exit();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && said.contains(key), "{said}");
+    }
 }
 
 #[test]

@@ -28,7 +28,9 @@ fn only_a_trusted_client_gets_a_token() {
         format!("{master}/dir/assign"),
         format!("{master}/submit"),
     ] {
-        OWNERS_PROXY.send("POST", &target, "").error(403, "untrusted");
+        let refusal = OWNERS_PROXY.send("POST", &target, "").error(403, "untrusted");
+        let offers_the_token = refusal.contains("the token of its --admin-token-file");
+        assert!(offers_the_token && !refusal.contains("To delete"), "{target}: {refusal}");
         let headers = [("Authorization", &*bearer), ("Content-Type", "text/plain")];
         let signed_in = OWNERS_PROXY.send_with("POST", &target, &headers, "");
         assert!(signed_in.status < 300, "{target}: {}", signed_in.text());
