@@ -134,7 +134,7 @@ fn a_deleted_file_is_undeleted_once() {
     complete(&master, &delete, "done");
     await_preview(&master, &undelete, "will be restored");
     assert_eq!(get(&needle.url).status, 404);
-    assert_eq!(post(&master, &[], &json!({"step": "start", "action": undelete})).status, 403);
+    assert_eq!(post(&master, &[], &json!({"step": "start", "action": undelete})).status, 401);
     assert_eq!(complete(&master, &undelete, "done"), "The file is restored.");
     assert_eq!(get(&needle.url).body, body(1, 1_000));
     assert_eq!(step(&master, "preview", &undelete).json()["state"], "done");

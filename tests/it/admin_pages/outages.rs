@@ -155,7 +155,7 @@ fn the_pages_of_a_lost_volume_show_commands_as_code() {
 
 #[test]
 fn a_restarted_master_does_not_list_an_old_repair_as_new() {
-    let (mut master, mut servers) = cluster(2, &[]);
+    let (mut master, mut servers) = crate::copies::cluster(2);
     upload(&master, "", 100);
     lose(&master, &mut servers[0]);
     await_page(&master, "/ui/events", "replica missing");
