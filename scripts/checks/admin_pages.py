@@ -94,7 +94,7 @@ def running_cluster(directory: Path) -> Iterator[Cluster]:
     token_file.write_text(TOKEN)
     cluster = Cluster(program, str(directory), masters=3, volume_servers=4)
     for master in cluster.masters:
-        master.command.append(f"--admin-token-file={token_file}")
+        master.command += [f"--admin-token-file={token_file}", "--trusted-clients=owner"]
     for server in cluster.volume_servers:
         server.command.append(f"--rack={MARKUP}")
     gateway = Dulse(directory / "gateway", f"--master={cluster.masters[0].address}", role="s3")
