@@ -207,6 +207,7 @@ def files(pages, directory):
         browser.wait("a preview", "return document.querySelector('#preview img')?.naturalWidth")
         pages.picture("file")
         browser.look()
+        browser.open(f"http://{server.master}/ui/icon.svg")
         pages.check("files")
 
 
