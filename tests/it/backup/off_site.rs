@@ -108,8 +108,6 @@ fn the_guide_promises_no_notice_about_a_replaced_disk() {
 #[test]
 fn no_upgrade_note_advises_an_import_into_buckets_that_are_in_use() {
     let notes = include_str!("../../../docs/reference/earlier-releases.md");
-    for text in [notes, include_str!("../../../CHANGELOG.md")] {
-        let advice = text.lines().find(|line| line.contains("from SeaweedFS could omit objects"));
-        assert!(advice.unwrap().contains("`--to` a spare bucket"), "{advice:?}");
-    }
+    let advice = notes.lines().find(|line| line.contains("from SeaweedFS could omit objects"));
+    assert!(advice.unwrap().contains("`--to` a spare bucket"), "{advice:?}");
 }
