@@ -191,7 +191,7 @@ def admin_pages(trial: Trial) -> None:
     person.wait_for("#action-message", "will be read")
     person.look("dialog-preview")
     person.browser.click("#action-next")
-    person.wait_for("#action-message", " 0 corrupt")
+    person.wait_for("#action-message", "no errors")
     expect.equal("the administrator's actions", actions(), 1)
     person.browser.open(f"{trial.master}/ui/s3")
     person.wait_for("#identity", ADMINISTRATOR)
