@@ -1,7 +1,7 @@
 //! A cluster that the release dfcfa25 wrote at feature level 1 opens without loss, and no upgrade
 //! step moves a volume.
 //!
-//! `tests/fixtures/write_level_1.py` packs it with the responses of the release.
+//! Its fixture has the responses of the release.
 
 use std::thread::sleep;
 

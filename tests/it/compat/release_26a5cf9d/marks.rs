@@ -1,6 +1,6 @@
 //! The release's marks still keep older files out of service, and the replica that it set aside can be chosen.
 //!
-//! `tests/fixtures/write_marks.py` packs a master, two volume servers, and older files of one volume.
+//! The fixture has a master, two volume servers, and older files of one volume.
 
 use std::{collections::BTreeMap, fs, path::Path};
 

@@ -1,7 +1,7 @@
 //! A rollback is noticed although its only evidence is that of an old feature level, and raising the
 //! level does not erase it.
 //!
-//! `tests/fixtures/write_rollbacks.py` packs each store after its rollback, before any server has
+//! The fixtures have each store after its rollback, before any server has
 //! started on it.
 
 use std::{collections::BTreeMap, fs, thread::sleep};

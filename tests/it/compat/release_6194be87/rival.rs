@@ -1,6 +1,6 @@
 //! A diverged copy of a directory, which the release recorded as a rival, takes over only by a command.
 //!
-//! `tests/fixtures/write_rival.py` packs the master and both copies. The rival has the higher generation and
+//! The fixture has the master and both copies. The rival has the higher generation and
 //! epochs, so it would otherwise pass for a directory that is ahead of its masters.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, thread::sleep};
