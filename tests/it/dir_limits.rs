@@ -158,6 +158,6 @@ fn lists_are_understood_from_environment_file_and_in_the_spelling_of_others() {
             (&"hdd".into(), &"ssd".into())
         );
         let page = get(&volume.volume_url()).text();
-        assert!(page.contains("of 3</td>") && page.contains("of 4</td>"), "{page}");
+        assert!(page.contains("space for 3 more") && page.contains("space for 4 more"), "{page}");
     }
 }

@@ -238,6 +238,7 @@ async fn serve_two_masters(damage: Option<&str>) -> Vec<ServerAddress> {
     for (listener, (node, peer)) in listeners.into_iter().zip(&members) {
         let introduction = json!({
             "version": 1, "node": node, "address": peer, "peers": [], "state": { "member": state },
+            "supported": 10, "membership_index": null, "is_learner": false,
         });
         let routes = Router::new()
             .route(HELLO.target(), post(Json(introduction)))
