@@ -130,6 +130,10 @@ fn scenario_a_btrfs_quota_is_a_finding_and_its_end_needs_no_restart() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_directories_with_project_quotas_keep_their_own_sizes() {
+    // The first mount loads the module, which then shows whether it was built with quotas.
+    if Pool::mount("xfs", "loop").is_none() || !Path::new("/proc/fs/xfs/xqm").exists() {
+        return eprintln!("skipped: this kernel's XFS has no quotas");
+    }
     let Some(pool) = Pool::mount("xfs", "loop,prjquota") else { return };
     for (name, id, mib) in [("a", 1, 100), ("b", 2, 200)] {
         pool.run(&format!(
