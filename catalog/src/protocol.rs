@@ -30,7 +30,7 @@ pub const CLUSTER: Post<(), ClusterId> = Post::new("/leader/catalog/cluster");
 /// Salvages a damaged catalog. Returns `None` if the catalog is healthy.
 pub const SALVAGE: Post<(), Option<Salvage>> = Post::new("/leader/catalog/salvage");
 
-/// The same lookups, scans and commits as framed calls.
+/// The routes that take lookups, scans and commits as framed calls.
 pub const ROWS_CALLS: Calls<RowsCall<'static>, Vec<Option<Row>>> = calls("/leader/catalog/rows");
 pub const SCAN_CALLS: Calls<Scan, Page> = calls("/leader/catalog/scan");
 pub const COMMIT_CALLS: Calls<CommitCall<'static>, bool> = calls("/leader/catalog/commit");

@@ -33,14 +33,14 @@ const CLOSED_PIPE: i32 = 141;
 /// How a command ends if its standard output is a closed pipe.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
-    /// It stops at its first output, with [`CLOSED_PIPE`].
+    /// The command stops at its first output, with [`CLOSED_PIPE`].
     Stops,
-    /// It does its work, and exits with 0.
+    /// The command does its work, and exits with 0.
     Finishes,
-    /// It exits with 1, and its message has this text. Most such commands need more than one
-    /// healthy server to succeed.
+    /// The command exits with 1, and its message has this text. Most such commands need more than
+    /// one healthy server to succeed.
     Fails(&'static str),
-    /// It runs a server, which responds on the port `PROBED` until it is stopped.
+    /// The command runs a server, which responds on the port `PROBED` until it is stopped.
     Serves,
 }
 

@@ -88,10 +88,10 @@ impl Lists {
 /// How far a master has come with the Raft entries from before its start.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Replay {
-    /// The leader may have yet to send some.
+    /// The leader may have yet to send some of the entries.
     #[default]
     Receiving,
-    /// They end at this index.
+    /// The entries end at this index.
     Until(u64),
     Over,
 }
