@@ -22,6 +22,7 @@ use dulse_shared::{
         peer::PeerError,
     },
     shell::ShellCommand,
+    terminal::prose,
     wire::{Code, Problem},
 };
 use percent_encoding::percent_decode_str;
@@ -172,7 +173,6 @@ async fn describe(state: &HttpState, fid: Fid, headers: &HeaderMap) -> Result<St
                 let public_url = for_client(place, headers).public_url;
                 return Ok(StoredFile {
                     url: format!("{public_url}/{fid}"),
-
                     metadata: FileMetadata::of(response.headers()),
                 });
             }
@@ -192,7 +192,7 @@ async fn describe(state: &HttpState, fid: Fid, headers: &HeaderMap) -> Result<St
             Err(error) => failures.push(error.to_string()),
         }
     }
-    let message = format!("no replica can serve the file: {}", failures.join("; "));
+    let message = format!("no replica can serve the file: {}", prose(failures.join("; ")));
     Err(Problem::new(Code::VolumeUnavailable, message))
 }
 

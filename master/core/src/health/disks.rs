@@ -110,7 +110,7 @@ fn of_long_stall(server: &VolumeServer) -> Finding {
 }
 
 /// Escapes the collection in a server's message about a volume, whose files are named after it.
-fn with_escaped(message: &str, collection: &Collection) -> String {
+pub(crate) fn with_escaped(message: &str, collection: &Collection) -> String {
     let stem = format!("{collection}_");
     message.replace(&stem, &prose(&stem).to_string())
 }

@@ -37,6 +37,7 @@ use super::{
 use crate::{
     assign::has_detour,
     cluster::Cluster,
+    health::disks::with_escaped,
     placement::LocationFilter,
     topology::addresses::no_such_volume,
     volume_layout::{Layouts, PlacedVolume, ServerLocation},
@@ -297,7 +298,8 @@ fn is_reported(cluster: &Cluster, id: VolumeId) -> bool {
 fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     let cause = cluster.read(|_, topology| {
         topology.alive().find_map(|server| {
-            let reason = server.unserved_reason(id)?;
+            let volume = server.unserved.iter().find(|volume| volume.id == id)?;
+            let reason = with_escaped(&volume.reason, &volume.collection);
             Some(format!("server {} has a replica but cannot serve it: {reason}", server.url))
         })
     });
