@@ -2,7 +2,10 @@
 
 use std::{borrow::Cow, fmt, str::FromStr};
 
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    net::query::Query,
+    wire::{Code, Problem},
+};
 use image::{
     ImageFormat,
     metadata::Orientation::{
@@ -81,8 +84,7 @@ pub(crate) struct Plan {
 impl Transform {
     /// Parses the image parameters of a raw query string. `None` if it has none.
     pub fn parse(query: &str) -> Result<Option<Self>, Problem> {
-        let pairs = form_urlencoded::parse(query.as_bytes());
-        let query = &Parameters(pairs.filter(|(name, _)| is_parameter(name)).collect());
+        let query = &Parameters(Query::new(Some(query)).named(is_parameter).collect());
         if query.0.is_empty() {
             return Ok(None);
         }

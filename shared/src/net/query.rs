@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::percent_decode_str;
+
 use crate::wire::{Code, Problem, QueryFlag};
 
 /// The query of a request, undecoded.
@@ -24,18 +26,21 @@ impl<'a> Query<'a> {
 
     /// The first value of a parameter, decoded. Names are compared without regard to case.
     pub fn value(self, name: &str) -> Option<Cow<'a, str>> {
-        if self.is_empty() {
-            return None;
-        }
-        let decode = |pair: &'a str| form_urlencoded::parse(pair.as_bytes()).next();
-        // A token is long, so the values of other parameters are not decoded.
-        let pair = self.0.split('&').find(|pair| {
-            let key = pair.split_once('=').map_or(*pair, |(key, _)| key);
-            // Decoding never lengthens a key.
-            key.len() >= name.len()
-                && decode(key).is_some_and(|(key, _)| key.eq_ignore_ascii_case(name))
-        })?;
-        decode(pair).map(|(_, value)| value)
+        let mut found = self.named(|found| found.eq_ignore_ascii_case(name));
+        found.next().map(|(_, value)| value)
+    }
+
+    /// The decoded names and values of the parameters whose names are wanted. The values of the
+    /// others are not decoded, because a token is long.
+    pub fn named(
+        self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = (Cow<'a, str>, Cow<'a, str>)> {
+        self.0.split_terminator('&').filter_map(move |pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let name = decode(name);
+            is_wanted(&name).then(|| (name, decode(value)))
+        })
     }
 
     /// Parses a boolean parameter, in any letter case. An empty value counts as missing.
@@ -69,8 +74,18 @@ impl<'a> Query<'a> {
     }
 }
 
+/// Decodes a name or a value as a form's. Most have nothing to decode.
+fn decode(text: &str) -> Cow<'_, str> {
+    if memchr::memchr2(b'%', b'+', text.as_bytes()).is_none() {
+        return Cow::Borrowed(text);
+    }
+    percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned().into()
+}
+
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -82,6 +97,16 @@ mod tests {
         assert_eq!(query.value("c"), None);
         assert_eq!(Query::new(Some("&=c&%63=d=e&c=f")).value("c").as_deref(), Some("d=e"));
         assert!(query.is_true("a") && !query.is_true("b"));
+    }
+
+    proptest! {
+        #[test]
+        fn a_query_is_decoded_as_a_form_is(query in "([a=&+%é]|%2[6B5]|%3D|%C3|%A9){0,12}") {
+            let ours: Vec<_> = Query::new(Some(&query)).named(|name| !name.is_empty()).collect();
+            let form = form_urlencoded::parse(query.as_bytes());
+            let form: Vec<_> = form.filter(|(name, _)| !name.is_empty()).collect();
+            prop_assert_eq!(ours, form);
+        }
     }
 
     #[test]
