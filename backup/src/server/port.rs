@@ -64,7 +64,7 @@ impl BackupPort {
         }
         if basic.is_some_and(|given| digest(&SHA256, &given).as_ref() == self.credential.as_ref()) {
             let mut response = self.fids.answer(request).await;
-            make_private(response.headers_mut());
+            make_private(response.headers_mut(), None);
             return response;
         }
         let text = "wrong or missing credential: use the BACKUP_FID_URL that `dulse backup \

@@ -56,32 +56,26 @@ impl From<HeaderName> for Vary {
     }
 }
 
-/// Keeps a response out of shared caches. What its `Cache-Control` says to a browser stays.
-pub fn make_private(response: &mut HeaderMap) {
-    let kept = response.get(header::CACHE_CONTROL).and_then(|given| {
-        let mut directives = vec![&b"private"[..]];
-        directives.extend(members(given).filter(|directive| is_for_browsers(directive)));
-        HeaderValue::try_from(directives.join(&b", "[..])).ok()
-    });
-    response.insert(header::CACHE_CONTROL, kept.unwrap_or(PRIVATE));
-}
-
-/// Like [`make_private`], and lets a browser use the response for at most `max_secs`.
-pub fn make_private_for(response: &mut HeaderMap, max_secs: u64) {
+/// Keeps a response out of shared caches. What its `Cache-Control` says to a browser stays, but with
+/// `max_secs` a browser may use it for at most that long.
+pub fn make_private(response: &mut HeaderMap, mut max_secs: Option<u64>) {
     let given = response.get(header::CACHE_CONTROL).into_iter().flat_map(members);
     let mut directives = Vec::with_capacity(64);
     directives.extend(b"private");
-    let mut secs = max_secs;
     for directive in given.filter(|directive| is_for_browsers(directive)) {
-        if directive.get(..7).is_some_and(|name| name.eq_ignore_ascii_case(b"max-age")) {
+        if let Some(secs) = &mut max_secs
+            && directive.get(..7).is_some_and(|name| name.eq_ignore_ascii_case(b"max-age"))
+        {
             let age = directive.get(8..).and_then(|age| str::from_utf8(age).ok()?.parse().ok());
-            secs = secs.min(age.unwrap_or(secs));
+            *secs = age.unwrap_or(*secs).min(*secs);
         } else {
             directives.extend(b", ");
             directives.extend(directive);
         }
     }
-    directives.extend(format!(", max-age={secs}").as_bytes());
+    if let Some(secs) = max_secs {
+        directives.extend(format!(", max-age={secs}").as_bytes());
+    }
     response.insert(header::CACHE_CONTROL, HeaderValue::try_from(directives).unwrap_or(PRIVATE));
 }
 
@@ -132,7 +126,7 @@ mod tests {
         ] {
             let mut response =
                 HeaderMap::from_iter([(header::CACHE_CONTROL, HeaderValue::from_static(given))]);
-            make_private_for(&mut response, 60);
+            make_private(&mut response, Some(60));
             assert_eq!(response[header::CACHE_CONTROL], expected, "{given}");
         }
     }
@@ -148,7 +142,7 @@ mod tests {
         ] {
             let mut response =
                 HeaderMap::from_iter([(header::CACHE_CONTROL, HeaderValue::from_static(given))]);
-            make_private(&mut response);
+            make_private(&mut response, None);
             assert_eq!(response[header::CACHE_CONTROL], expected, "{given}");
         }
     }

@@ -7,7 +7,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
     response::Response,
 };
-use dulse_shared::net::caching::{default_to_no_store, make_private, make_private_for};
+use dulse_shared::net::caching::{default_to_no_store, make_private};
 
 use super::{
     forward::fid_of,
@@ -32,10 +32,10 @@ pub(super) fn set(port: &PublicPort, request: &Parts, response: &mut Response) {
         return;
     }
     if has_file && let Some(LinkExpiry(at_secs)) = request.extensions.get() {
-        make_private_for(response, at_secs.saturating_sub(port.settings.clock.wall_secs()));
+        make_private(response, Some(at_secs.saturating_sub(port.settings.clock.wall_secs())));
     } else if !has_file || request.extensions.get::<PublicOnly>().is_none() {
         // A file that was served without a valid token is public.
-        make_private(response);
+        make_private(response, None);
     }
 }
 
