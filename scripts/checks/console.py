@@ -75,6 +75,7 @@ FLOWS: dict[str, Flow] = {
     "stored-pages": details.stored_pages,
     "versions": versions.versions,
     "deleted-folder": versions.deleted_folder,
+    "restore-beside-upload": versions.restore_beside_upload,
     "restore-in-parts": versions.restore_in_parts,
     "quota": settings.quota,
     "access": settings.access,

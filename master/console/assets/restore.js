@@ -22,14 +22,15 @@ const CONTENT_HEADERS = [
 const sourceOf = version => `${encodePath(pathOf(version))}?versionId=${uriEncode(version.versionId)}`;
 const pick = (headers, isWanted) => Object.fromEntries([...headers].filter(([name]) => isWanted(name)));
 
-export async function restoreVersion(version, progress) {
+/// `conditions` are the headers of a conditional write.
+export async function restoreVersion(version, progress, conditions = {}) {
   if (version.size > MAX_COPY_BYTES) {
-    await copyInParts(version, Math.max(PART_BYTES, Math.ceil(version.size / MAX_PARTS)), progress);
+    await copyInParts(version, Math.max(PART_BYTES, Math.ceil(version.size / MAX_PARTS)), progress, conditions);
     return;
   }
   const uncopied = pick(await headObject(version), name => UNCOPIED_HEADERS.includes(name));
   const query = { ...uncopied, 'x-amz-copy-source': sourceOf(version) };
-  await call('PUT', pathOf(version), query, { timeoutMs: LONG_TIMEOUT_MS });
+  await call('PUT', pathOf(version), query, { headers: conditions, timeoutMs: LONG_TIMEOUT_MS });
 }
 
 async function taggingOf(version) {
@@ -49,7 +50,7 @@ async function createUpload(version) {
   return textOf(await call('POST', pathOf(version), query, { headers }), 'UploadId');
 }
 
-export async function copyInParts(version, partBytes, progress) {
+export async function copyInParts(version, partBytes, progress, conditions = {}) {
   const path = pathOf(version);
   const uploadId = await createUpload(version);
   try {
@@ -61,7 +62,7 @@ export async function copyInParts(version, partBytes, progress) {
       const result = await call('PUT', path, query, { timeoutMs: LONG_TIMEOUT_MS });
       parts.append(node('Part', node('PartNumber', partNumber), node('ETag', textOf(result, 'ETag'))));
     }
-    await call('POST', path, { uploadId }, { body: serialize(parts), timeoutMs: LONG_TIMEOUT_MS });
+    await call('POST', path, { uploadId }, { body: serialize(parts), headers: conditions, timeoutMs: LONG_TIMEOUT_MS });
   } catch (error) {
     await call('DELETE', path, { uploadId }).catch(() => {
       error.message += ' An incomplete multipart upload remains. A lifecycle rule can remove it.';

@@ -32,14 +32,20 @@ async function copyLosesVersion(version, history) {
   return hasOtherNull && await unless('AccessDenied', versioningOf(version.bucket)) !== 'Enabled';
 }
 
+/// Fails with PreconditionFailed if the key has been uploaded since it was listed.
+const copyUnlessUploaded = version => restoreVersion(version, () => {}, { 'if-none-match': '*' });
+
 /// Removes the delete markers above `version`. A key that may not delete versions copies it instead.
 async function makeCurrent(version, history) {
+  const markers = history.slice(0, history.indexOf(version));
+  // The ID null passes to the next upload, which a delete by that ID would destroy.
+  if (markers.some(marker => marker.versionId === 'null')) return copyUnlessUploaded(version);
   try {
     // The current marker goes last, so that a failure leaves the object deleted.
-    for (const marker of history.slice(0, history.indexOf(version)).reverse()) await deleteOne(marker);
+    for (const marker of markers.reverse()) await deleteOne(marker);
   } catch (error) {
     if (!isDenied(error) || await copyLosesVersion(version, history)) throw error;
-    await restoreVersion(version, () => {});
+    await copyUnlessUploaded(version);
   }
 }
 
@@ -53,7 +59,17 @@ class Undeletion {
     const version = history.find(entry => !entry.isMarker);
     if (!version) this.withoutVersion++;
     else if (version === history[0]) this.existing++;
-    else await makeCurrent(version, history).then(() => this.restored++, error => this.fail(version.key, error));
+    else await this.#bringBack(version, history);
+  }
+
+  async #bringBack(version, history) {
+    try {
+      await makeCurrent(version, history);
+      this.restored++;
+    } catch (error) {
+      if (error.code === 'PreconditionFailed') this.existing++;
+      else this.fail(version.key, error);
+    }
   }
 
   fail(name, error) {

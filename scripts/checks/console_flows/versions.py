@@ -28,6 +28,20 @@ COPY_IN_PARTS = """
 const [version, partBytes] = arguments;
 return import('/ui/restore.js').then(module => module.copyInParts(version, partBytes, () => {}));
 """
+# The page's restore of a folder, which is overtaken by an upload once the folder has been listed.
+RESTORE_BESIDE_UPLOAD = """
+const [bucket] = arguments;
+return Promise.all([import('/ui/s3.js'), import('/ui/undelete.js')]).then(([{ call }, { undelete }]) => {
+  const original = fetch;
+  window.fetch = async (...parameters) => {
+    window.fetch = original;
+    const listing = await original(...parameters);
+    await call('PUT', `${bucket}/folder/b`, {}, { body: 'new' });
+    return listing;
+  };
+  return undelete(bucket, [{ key: 'folder/', isFolder: true }], () => {});
+});
+"""
 
 
 def describe(gateway: Gateway, path: str, query: str = "") -> object:
@@ -93,6 +107,20 @@ def deleted_folder(page: Page, gateway: Gateway) -> None:
     gateway.put(f"{bucket}/other", b"uploaded meanwhile")
     page.press("#view", "Restore", "Delete marker", asks=True)
     page.require_text("#report", "Nothing was restored", "1 object with a current version")
+
+
+def restore_beside_upload(page: Page, gateway: Gateway) -> None:
+    bucket = gateway.create_bucket(is_versioned=True)
+    paths = [f"{bucket}/folder/a", f"{bucket}/folder/b"]
+    for path in paths:
+        gateway.put(path, b"old")
+    suspension = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>"
+    gateway.configure(bucket, "versioning", suspension)
+    for path in paths:
+        gateway.call("DELETE", path)
+    page.browser.run(RESTORE_BESIDE_UPLOAD, bucket)
+    gateway.expect("the folder's objects", [gateway.read(path) for path in paths], [b"old", b"new"])
+    page.require_text("#report", "Restored 1 object", "1 object with a current version")
 
 
 def restore_in_parts(page: Page, gateway: Gateway, encryption: dict[str, str] | None = None) -> None:
