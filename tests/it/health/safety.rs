@@ -8,7 +8,7 @@ use crate::{
         commands::{administer, back_up, call_master, fails, succeeds},
         destinations::other_file_system,
     },
-    harness::{Server, eventually},
+    harness::{Role, Server, eventually},
     masters::submit,
     scrubs::damage,
 };
@@ -57,6 +57,17 @@ fn the_status_leads_with_one_copy_and_no_backup_until_a_backup_is_elsewhere() {
     for text in [administer(&server, "status"), page(&server)] {
         assert!(text.contains("The last backup is") && text.contains("single replica"), "{text}");
     }
+}
+
+#[test]
+fn no_backup_is_advised_while_the_only_copy_is_unavailable() {
+    let master = Server::builder().role(Role::Master).start();
+    let mut server = master.volume_server().start();
+    submit(&master.master_url(), "the only copy");
+    assert!(await_answer(&master, "headline", "one copy")["next_step"].is_string());
+    server.kill9();
+    let safety = await_answer(&master, "data", "no usable replica");
+    assert!(safety["next_step"].is_null(), "{safety}");
 }
 
 #[test]

@@ -53,9 +53,11 @@ impl Assessment {
         } else {
             (data(self), present_outage(&self.health).unwrap_or_else(|| next_outage(self)))
         };
+        // A backup would fail while data is unavailable, and the findings say what to do about that.
+        let can_back_up = !is_starting && self.unavailable_volumes == 0;
         Safety {
             headline: StatusLine::new(level, headline),
-            next_step: (is_unprotected && !is_starting).then(|| NEXT_STEP.to_owned()),
+            next_step: (is_unprotected && can_back_up).then(|| NEXT_STEP.to_owned()),
             data,
             service,
             backup: backup(last_backup, unsound, &self.mirrors),
