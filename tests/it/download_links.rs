@@ -208,3 +208,13 @@ fn a_different_list_is_reported_and_a_list_needs_a_key() {
         assert_eq!(server.run_to_exit().status.code(), Some(2));
     }
 }
+
+#[test]
+fn a_server_with_a_write_key_suggests_a_request_that_needs_no_token() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, "the write key").unwrap();
+    let flag = format!("--jwt-signing-key-file={}", key.path().display());
+    let banner = Server::builder().flag(flag).start().stdout();
+    let suggestion = banner.lines().find(|line| line.starts_with("try ")).unwrap();
+    assert!(suggestion.ends_with("/cluster/health"), "{banner}");
+}

@@ -105,6 +105,10 @@ pub struct TokenArgs {
 }
 
 impl TokenArgs {
+    pub(crate) const fn has_write_key(&self) -> bool {
+        self.jwt_signing_key_file.is_some()
+    }
+
     pub fn keys(&self) -> Result<TokenKeys, Exit> {
         let key = |path: &Option<PathBuf>| {
             let Some(path) = path else { return Ok(None) };

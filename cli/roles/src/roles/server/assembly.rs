@@ -276,7 +276,7 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
 /// A command for the user to try, addressed to the master at `url`.
 fn first_command(args: &ServerArgs, url: &str) -> ShellCommand {
     let curl = args.listen.tls.authority.curl();
-    if args.fid_api.s3_only {
+    if args.fid_api.s3_only || args.listen.tokens.has_write_key() {
         curl.arg(format!("{url}/cluster/health"))
     } else {
         curl.flag("-F file=@README.md").arg(format!("{url}/submit"))
