@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::CommandFactory;
-use dulse_cli_commands::{MinioArgs, print_env_failure, print_verbatim};
+use dulse_cli_commands::{MinioArgs, check_logged, print_env_failure, print_verbatim};
 use dulse_cli_roles::{command_log, roles};
 use dulse_shared::{net::telemetry, process::Exit};
 
@@ -14,7 +14,7 @@ use super::{
 
 /// Runs the command that `args` name. They begin with the program's name.
 pub(crate) fn run(args: Vec<OsString>) -> Result<(), Exit> {
-    let result = Cli::read(args.clone()).and_then(run_command);
+    let result = Cli::read(args.clone()).and_then(run_command).and_then(|()| check_logged());
     let has_failed = match &result {
         Err(Exit::Clap(error)) => error.use_stderr(),
         other => other.is_err(),

@@ -32,6 +32,6 @@ mod volume;
 pub use cluster::refuse_master_flag;
 pub use job::JobCommand;
 pub use minio::MinioArgs;
-pub use output::say::{PrintError, verbatim as print_verbatim};
+pub use output::say::{PrintError, check_logged, verbatim as print_verbatim};
 pub use s3::{S3GatewayArgs, print_env_failure};
 pub use volume::VolumeArgs;

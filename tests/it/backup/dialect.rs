@@ -41,8 +41,10 @@ fn scenario_an_earlier_store_keeps_its_dialect_until_its_operator_changes_it() {
     assert_failure(run(&mut command(&server, "s3 dialect minio --yes")), "could reach \"/dog\"");
 
     root.send(reqwest::Method::DELETE, "/photos//dog", &[], Vec::new());
-    let review = administer(&server, "s3 dialect minio");
+    let unconfirmed = run(&mut command(&server, "s3 dialect minio"));
+    let review = String::from_utf8_lossy(&unconfirmed.stdout).into_owned();
     assert!(review.contains("only to anonymous requests"), "{review}");
+    assert_failure(unconfirmed, "nothing was changed: add --yes");
     assert_eq!(administer(&server, "s3 dialect").trim(), "aws");
     administer(&server, "s3 dialect minio --yes");
     assert_eq!(root.get("/photos//cat").body, b"cat");

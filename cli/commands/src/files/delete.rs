@@ -70,14 +70,14 @@ async fn delete(
     let fids = fids.iter().take_while(|_| !interrupted.is_cancelled());
     let mut outcomes = stream::iter(fids).map(delete).buffered(CONCURRENCY);
     while let Some((fid, outcome)) = outcomes.next().await {
-        let deleted = match outcome {
-            Ok(size) => say::result(json, &Deleted { fid, size }, &fid.to_string())
-                .map_err(|error| error.to_string()),
-            Err(error) => Err(error.to_string()),
-        };
-        if let Err(error) = deleted {
-            say::error(&error);
-            is_complete = false;
+        match outcome {
+            Ok(size) => {
+                say::defer_error(say::result(json, &Deleted { fid, size }, &fid.to_string()));
+            }
+            Err(error) => {
+                say::error(&error);
+                is_complete = false;
+            }
         }
     }
     succeed_if(is_complete)

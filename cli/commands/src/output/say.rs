@@ -2,13 +2,14 @@
 //!
 //! Text is printed by [`verbatim`], which never panics. The functions above it escape what they
 //! print. If a result cannot be printed, its command ends. A command that must not stop halfway
-//! prints with [`log`] instead.
+//! prints with [`log`] instead, and [`check_logged`] reports the failure at its end.
 
 use std::{
     fmt::Display,
     fs::File,
     io::{self, ErrorKind, Write},
     os::fd::AsFd,
+    sync::OnceLock,
 };
 
 use dulse_shared::{
@@ -21,6 +22,9 @@ use serde::Serialize;
 /// The end of a command whose reader has closed the pipe, as `head` does. The signal SIGPIPE ends
 /// other programs in the same way: without a message, and with exit code 141.
 pub(crate) const CLOSED_PIPE: Exit = Exit::Interrupted(13);
+
+/// The first error of [`log`], other than a closed pipe.
+static LOG_ERROR: OnceLock<PrintError> = OnceLock::new();
 
 /// Standard output did not take what a command printed.
 #[derive(Debug, thiserror::Error)]
@@ -43,12 +47,28 @@ pub(crate) fn line(line: &str) -> Result<(), PrintError> {
 
 /// Prints one line about work that goes on, or counts as done, even if nobody reads the line.
 pub(crate) fn log(text: &str) {
-    drop(line(text));
+    defer_error(line(text));
 }
 
 /// Like [`log`], for a table. Prints `when_empty` if the table has no rows.
 pub(crate) fn log_table(table: &str, when_empty: &str) {
-    drop(report(if table.is_empty() { when_empty } else { table.trim() }));
+    defer_error(report(if table.is_empty() { when_empty } else { table.trim() }));
+}
+
+/// Keeps the error of a line for [`check_logged`], so that the command can go on.
+pub(crate) fn defer_error(printed: Result<(), PrintError>) {
+    if let Err(error) = printed
+        && error.0.kind() != ErrorKind::BrokenPipe
+    {
+        LOG_ERROR.get_or_init(|| error);
+    }
+}
+
+/// Fails if output of the finished command was lost, as on a full disk.
+pub fn check_logged() -> Result<(), Exit> {
+    LOG_ERROR
+        .get()
+        .map_or(Ok(()), |error| Err(Exit::Failed(format!("the command finished, but {error}"))))
 }
 
 /// Prints several lines. The names in them must have been escaped, as a table's are.

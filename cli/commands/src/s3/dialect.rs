@@ -56,8 +56,7 @@ impl DialectArgs {
             review.effects.iter().for_each(|effect| say::log(&format!("  {effect}")));
             refuse("nothing was changed", &review.obstacles)?;
             if !self.yes {
-                eprintln!("nothing was changed: add --yes");
-                return Ok(());
+                return Err(Exit::Failed("nothing was changed: add --yes".to_owned()));
             }
         }
         if self.yes {

@@ -294,13 +294,13 @@ impl Maintenance {
         say::log(&format!(
             "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
         ));
-        if is_confirmed {
-            let setting = announced("set the trusted time of S3", self.0.admin.confirm_clock());
-            setting.await.map_err(request_failed)?;
-            say::log("trusted time is now this machine's time");
-        } else {
-            eprintln!("nothing was changed: check this machine's `date`, then add --yes");
+        if !is_confirmed {
+            let text = "nothing was changed: check this machine's `date`, then add --yes";
+            return Err(Exit::Failed(text.to_owned()));
         }
+        let setting = announced("set the trusted time of S3", self.0.admin.confirm_clock());
+        setting.await.map_err(request_failed)?;
+        say::log("trusted time is now this machine's time");
         Ok(())
     }
 
