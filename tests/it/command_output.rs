@@ -51,7 +51,7 @@ const COMMANDS: &[(&str, &str, Ending)] = &[
     ("man", ".", Finishes),
     ("put", "policy.json --collection=pictures", Stops),
     ("get", "FID", Stops),
-    ("delete", "FID", Fails("cannot write standard output")),
+    ("delete", "FID", Finishes),
     ("undelete", "DELETED", Finishes),
     ("ls", "", Stops),
     ("ls", "--deleted", Stops),
@@ -76,7 +76,7 @@ const COMMANDS: &[(&str, &str, Ending)] = &[
     ("cluster masters list", "", Stops),
     ("cluster masters add", "MASTER", Stops),
     ("cluster masters remove", "MASTER", Fails("it is the leader")),
-    ("cluster masters transfer", "", Fails("cannot transfer leadership")),
+    ("cluster masters transfer", "", Fails("this is the only master")),
     ("cluster maintenance", "SERVER --for=0s", Stops),
     ("cluster balance", "--dry-run", Stops),
     ("cluster drain", "SERVER --cancel", Stops),
@@ -161,6 +161,7 @@ const COMMANDS: &[(&str, &str, Ending)] = &[
     ("s3 check", "", Finishes),
     ("s3 rebuild", "", Finishes),
     ("s3 purge", "", Finishes),
+    ("s3 confirm-clock", "", Fails("nothing was changed")),
     ("s3 confirm-clock", "--yes", Finishes),
     ("cluster prepare-stop", "SERVER", Finishes),
     ("s3", "--s3-port=PROBED", Serves),
@@ -403,6 +404,18 @@ fn scenario_every_command_survives_a_closed_pipe_and_prints_only_json_with_that_
     }
     assert!(surprises.is_empty(), "{}", surprises.join("\n"));
     assert!(json_rows > 0, "the help of no command lists --json");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_command_whose_output_is_lost_on_a_full_disk_fails() {
+    let server = Server::builder().start();
+    for words in ["s3 key list", "s3 key add", "collection list"] {
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let ended = Running::start(&mut command(&server, words), full).wait();
+        let has_cause = ended.stderr.contains("cannot write standard output");
+        assert!(ended.status.code() == Some(1) && has_cause, "{words}: {ended:?}");
+    }
 }
 
 #[test]

@@ -35,7 +35,7 @@ async function fillBuckets(view) {
     return 'This key may not list buckets. Open a bucket or prefix by its name.';
   }
   const queue = entries.map(entry => addBucket(view, entry));
-  if (!queue.length) return 'No buckets yet.';
+  if (!queue.length) return 'No buckets yet. If this key is limited to a prefix, open its bucket by name.';
   const work = async () => {
     while (queue.length && view.isConnected) {
       const cells = queue.shift();

@@ -349,7 +349,9 @@ pub(crate) async fn delete(
         ));
     }
     let files = if deletions.needles == 1 { "file" } else { "files" };
-    let holds = format!("{what} has {} {files} in {}", deletions.needles, deletions.names());
+    let volumes = deletions.names();
+    let place = if volumes == what { String::new() } else { format!(" in {volumes}") };
+    let holds = format!("{what} has {} {files}{place}", deletions.needles);
     if !is_sure {
         return Ok(unconfirmed(holds));
     }

@@ -101,7 +101,7 @@ fn refuse_unreachable_holders(
     config.holders().find(may_have_it).map_or(Ok(()), |holder| {
         Err(conflict(format!(
             "{} or one of its disks is unreachable and may hold a newer replica of volume {}: \
-             bring it back online, or accept the loss with `dulse volume restore --may-lose`",
+             bring it back online, or add --may-lose to accept the loss",
             topology.name_of(holder.server),
             config.id
         )))

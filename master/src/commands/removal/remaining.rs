@@ -96,7 +96,8 @@ fn shortage(
         }
         _ if remaining == 0 => format!("add one{flag} first"),
         _ => format!(
-            "add one{flag} first, or lower the replication with `dulse cluster set-replication`"
+            "add one{flag} first, or lower the replication with `dulse cluster set-replication`, \
+             and that of a collection which has its own with `dulse collection replication`"
         ),
     };
     Some(format!("{cause}; {step}"))

@@ -195,7 +195,7 @@ async fn stage_retirement(
     if value.expires_ms.is_some() && successor_lifetime.is_none() {
         let message = format!(
             "access key {access_key} has an expiry date, so its successor needs one too: pass \
-             --expires-in, or create a permanent key with `dulse s3 key add --user`"
+             --expires-in, or create a permanent key with `dulse s3 key add --user NAME`"
         );
         return fault(AccountFault::InvalidInput, message);
     }

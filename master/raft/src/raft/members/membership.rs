@@ -115,6 +115,10 @@ impl Members {
         if successor == Some(self.status.id) || self.hand_over(successor).await {
             return Ok(());
         }
+        if membership.voter_ids().count() == 1 {
+            let message = "cannot transfer leadership: this is the only master";
+            return Err(Problem::new(Code::Conflict, message));
+        }
         let to = address.map_or_else(|| "another master".to_owned(), ToString::to_string);
         let message = format!(
             "cannot transfer leadership: {to} did not take over in time; check that it is running"
