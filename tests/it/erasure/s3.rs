@@ -14,7 +14,8 @@ use crate::{
 #[test]
 #[ignore = "scenario"]
 fn scenario_objects_in_coded_volumes_are_read_checked_and_collected_without_one_server() {
-    let flags = ["--default-replication=001", "--repair-delay=1s", "--s3-gc-grace=1s"];
+    // Garbage collection pauses while a gateway's ticks take over half of the grace period.
+    let flags = ["--default-replication=001", "--repair-delay=1s", "--s3-gc-grace=6s"];
     let server =
         flags.into_iter().fold(Server::builder(), |server, flag| server.flag(flag)).start();
     let mut others: Vec<Server> = (0..3).map(|_| server.volume_server().start()).collect();
