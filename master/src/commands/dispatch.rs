@@ -4,7 +4,7 @@
 use dulse_master_core::cluster::Cluster;
 use dulse_shared::{
     net::peer::PeerClient,
-    wire::{ChangeCluster, ChangeCopies, Code, CopiesChanged, Problem, VolumeConfig},
+    wire::{ChangeCluster, ChangeCopies, Code, CopiesChanged, Problem},
 };
 
 use super::{
@@ -12,7 +12,8 @@ use super::{
     copies::accept_copy,
     lowering::{Request, set_replication},
     maintenance::set_maintenance,
-    moves, removal,
+    moves,
+    removal::{self, Selection},
     repair::keep_replica,
     replication::raise_replication,
     reset,
@@ -116,14 +117,11 @@ async fn change_replicas(
             return removal::forget(cluster, server, *is_sure).await;
         }
         ChangeCopies::DeleteVolume { volume, is_sure } => {
-            let what = format!("volume {volume}");
-            return removal::delete(cluster, &what, |config| config.id == *volume, *is_sure).await;
+            return removal::delete(cluster, Selection::Volume(*volume), *is_sure).await;
         }
         ChangeCopies::DeleteCollection { collection, is_sure } => {
             removal::check_deletable(collection)?;
-            let what = format!("collection {collection:?}");
-            let is_meant = |config: &VolumeConfig| config.collection == *collection;
-            return removal::delete(cluster, &what, is_meant, *is_sure).await;
+            return removal::delete(cluster, Selection::Collection(collection), *is_sure).await;
         }
     };
     summary.map(completed)

@@ -9,7 +9,7 @@ mod obstacle;
 mod remaining;
 mod saved_files;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_master_core::{
@@ -316,14 +316,38 @@ fn check_holds_no_objects(
     Err(Problem::new(Code::Forbidden, message))
 }
 
-/// Deletes the selected volumes if `is_sure`, and otherwise describes them. `what` names them in
-/// messages.
+/// The volumes that an operator has asked to delete.
+#[derive(Clone, Copy)]
+pub(crate) enum Selection<'a> {
+    Volume(VolumeId),
+    Collection(&'a Collection),
+}
+
+impl Selection<'_> {
+    fn includes(self, config: &VolumeConfig) -> bool {
+        match self {
+            Self::Volume(id) => config.id == id,
+            Self::Collection(collection) => config.collection == *collection,
+        }
+    }
+}
+
+impl fmt::Display for Selection<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(id) => write!(formatter, "volume {id}"),
+            Self::Collection(collection) => write!(formatter, "collection {collection:?}"),
+        }
+    }
+}
+
+/// Deletes the selected volumes if `is_sure`, and otherwise describes them.
 pub(crate) async fn delete(
     cluster: &Cluster,
-    what: &str,
-    is_meant: impl Fn(&VolumeConfig) -> bool,
+    what: Selection<'_>,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
+    let is_meant = |config: &VolumeConfig| what.includes(config);
     tokio::time::sleep(REPORTED_WITHIN).await;
     cluster.read(|state, topology| {
         let survey = cluster.coding.survey();
@@ -349,8 +373,10 @@ pub(crate) async fn delete(
         ));
     }
     let files = if deletions.needles == 1 { "file" } else { "files" };
-    let volumes = deletions.names();
-    let place = if volumes == what { String::new() } else { format!(" in {volumes}") };
+    let place = match what {
+        Selection::Volume(_) => String::new(),
+        Selection::Collection(_) => format!(" in {}", deletions.names()),
+    };
     let holds = format!("{what} has {} {files}{place}", deletions.needles);
     if !is_sure {
         return Ok(unconfirmed(holds));
