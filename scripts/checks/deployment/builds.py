@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import shutil
 from pathlib import Path
 
 from commands import BUILD_LIMIT_S, ROOT, SCRATCH, run
@@ -30,15 +29,16 @@ def context() -> Path:
     return PACKAGES if prebuilt() else ROOT
 
 
-def forget_own_crates() -> None:
+def forget_own_crates(profile: str) -> None:
     """Otherwise cargo takes what it compiled from one copy of the sources for a build of another."""
     CARGO_TARGET.mkdir(parents=True, exist_ok=True)
-    for fingerprint in CARGO_TARGET.glob("*/.fingerprint/dulse-*"):
-        shutil.rmtree(fingerprint)
+    # Cargo cleans only a directory with this tag, and writes it only into one that it has created.
+    (CARGO_TARGET / "CACHEDIR.TAG").write_text("Signature: 8a477f597d28d172789f06886806bc55\n")
+    run("cargo", "clean", "--locked", "--workspace", "--profile", profile, "--target-dir", CARGO_TARGET, cwd=ROOT)
 
 
 def cargo_install(profile: str, *source: str) -> Path:
-    forget_own_crates()
+    forget_own_crates(profile)
     options = ["--locked", "--profile", profile, "--target-dir", str(CARGO_TARGET), "--root", str(CARGO_PREFIX)]
     run("cargo", "install", *options, *source, cwd=SCRATCH, limit_s=BUILD_LIMIT_S)
     return CARGO_PREFIX / "bin/dulse"

@@ -39,13 +39,13 @@ from programs import CONDA_PACKAGES
 NETWORK = "applications"
 
 
-def prepare() -> None:
+def prepare(profile: str) -> None:
     use_conda_packages("docker-compose=5.5.1", CONDA_PACKAGES["minio"], CONDA_PACKAGES["mc"])
     conda_channel.download()
     if binary := builds.prebuilt():
         builds.package(binary)
     else:
-        builds.forget_own_crates()
+        builds.forget_own_crates(profile)
         run("cargo", "fetch", "--locked", cwd=ROOT)
 
 
@@ -150,7 +150,7 @@ def main() -> None:
     parser.add_argument("parts", nargs="*", metavar="PART")
     arguments = parser.parse_intermixed_args()
     steps = select(arguments.parts, arguments.profile)
-    sandbox.enter(prepare)
+    sandbox.enter(partial(prepare, arguments.profile))
     images.set_up_podman()
     build_images(arguments.profile)
     compose_files.start_engine()
