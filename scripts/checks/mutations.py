@@ -73,7 +73,7 @@ MUTATIONS = [
     Mutation(
         "leave a torn write in the file",
         ENGINE + "log/tail.rs",
-        [("dat.truncate(start).and_then(|()| dat.sync_data())", "dat.sync_data()")],
+        [("match dat.truncate(self.end) {", "match Ok::<(), io::Error>(()) {")],
         "faults::a_full_disk_is_taken_back_and_the_volume_goes_on",
     ),
     Mutation(
