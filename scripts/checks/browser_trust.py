@@ -141,8 +141,9 @@ def main() -> None:
         scratch, token = Path(name).resolve(), secrets.token_hex(20)
         (scratch / "admin.token").touch(0o600)
         (scratch / "admin.token").write_text(token)
+        flags = f"--admin-token-file={scratch / 'admin.token'}", "--trusted-clients=owner"
         with (
-            Dulse(scratch / "server", f"--admin-token-file={scratch / 'admin.token'}") as server,
+            Dulse(scratch / "server", *flags) as server,
             Proxy(scratch / "nginx", server) as proxy,
             contextlib.closing(Browser()) as browser,
         ):

@@ -269,7 +269,8 @@ def active_content(visitor: Visitor, looks: list[str]) -> None:
     browser, port = visitor.browser, reserve_port()
     origin = f"http://127.0.0.1:{port}"
     visitor.use(looks[0])
-    with Dulse(visitor.scratch / "proxied", f"--public-url={{host}}:{port}") as server, one_origin(port, server):
+    flags = f"--public-url={{host}}:{port}", "--trusted-clients=owner"
+    with Dulse(visitor.scratch / "proxied", *flags) as server, one_origin(port, server):
         browser.open(f"{origin}/ui/fids")
         visitor.drop(*(visitor.write(name, content.encode()) for name, content in ACTIVE.items()))
         for name, url in visitor.listed(2).items():
@@ -297,7 +298,8 @@ def proxy_path(visitor: Visitor, looks: list[str]) -> None:
     browser, port = visitor.browser, reserve_port()
     proxy = f"127.0.0.1:{port}"
     visitor.use(looks[0])
-    with Dulse(visitor.scratch / "under-path", f"--public-url={proxy}/files") as server, one_origin(port, server):
+    flags = f"--public-url={proxy}/files", "--trusted-clients=owner"
+    with Dulse(visitor.scratch / "under-path", *flags) as server, one_origin(port, server):
         browser.open(f"http://{proxy}/pages/ui/fids")
         visitor.await_text("#upload", f"http://{proxy}/pages/submit")
         visitor.drop(visitor.write("sunset.png", gradient_png(64, 40)))
