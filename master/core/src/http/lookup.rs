@@ -298,7 +298,7 @@ fn is_reported(cluster: &Cluster, id: VolumeId) -> bool {
 fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     let cause = cluster.read(|_, topology| {
         topology.alive().find_map(|server| {
-            let volume = server.unserved_volume(id)?;
+            let volume = server.unserved.iter().find(|volume| volume.id == id)?;
             let reason = with_escaped(&volume.reason, &volume.collection);
             Some(format!("server {} has a replica but cannot serve it: {reason}", server.url))
         })

@@ -75,7 +75,8 @@ fn has_replica(server: &VolumeServer, id: VolumeId) -> bool {
 }
 
 fn refuse_unserved_files(topology: &Topology, id: VolumeId) -> Result<(), Problem> {
-    let found = topology.alive().find(|server| server.unserved_volume(id).is_some());
+    let found =
+        topology.alive().find(|server| server.unserved.iter().any(|volume| volume.id == id));
     found.map_or(Ok(()), |server| {
         Err(conflict(format!(
             "{} has files of volume {id} that it cannot open: move them out of its data directory, \

@@ -345,15 +345,11 @@ impl VolumeServer {
         self.stale.get(&config.id).is_some_and(|found_in| Some(*found_in) >= opened)
     }
 
-    /// The server's report of a volume whose files it has, but cannot serve.
-    pub(crate) fn unserved_volume(&self, id: VolumeId) -> Option<&UnservedVolume> {
-        self.unserved.iter().find(|volume| volume.id == id)
-    }
-
     /// Why the server cannot serve a volume whose files it has. `None` if it reports no such
     /// problem.
     pub(crate) fn unserved_reason(&self, id: VolumeId) -> Option<&str> {
-        Some(&self.unserved_volume(id)?.reason)
+        let volume = self.unserved.iter().find(|volume| volume.id == id)?;
+        Some(&volume.reason)
     }
 
     /// Whether the server has files with this volume id that it cannot serve, or that belong to no
