@@ -74,19 +74,19 @@ impl ClientBody {
         }
     }
 
-    /// Reads a body of `length` bytes into `whole`, which keeps what a cancelled call has read. A body
-    /// that arrives in one chunk is returned instead, without a copy.
+    /// Reads a body of up to `max_bytes` into `whole`, which keeps what a cancelled call has read. A
+    /// body that arrives in one chunk is returned instead, without a copy.
     pub(super) async fn read_whole(
         &mut self,
         whole: &mut Vec<u8>,
-        length: usize,
+        max_bytes: usize,
     ) -> Result<Option<Bytes>, Problem> {
         while let Some(chunk) = self.receive().await? {
             if whole.is_empty() && !self.incoming.is_being_sent() {
                 self.has_ended = true;
                 return Ok(Some(chunk));
             }
-            whole.reserve_exact(length.saturating_sub(whole.len()));
+            whole.reserve_exact(max_bytes.saturating_sub(whole.len()));
             whole.extend_from_slice(&chunk);
         }
         Ok(None)

@@ -48,7 +48,8 @@ use crate::volume_layout::ServerLocation;
 
 /// The maximum size of a body that may take the last of the memory budget. It covers most files.
 const MAX_SMALL_BYTES: usize = 1 << 20;
-/// The maximum size of a body that is buffered in memory. It covers a camera's photos.
+/// The maximum size of a body that is buffered in memory. It covers a camera's photos, and the
+/// chunks of a large file.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// How long a body may take to arrive before it gives up its buffer, if memory is short.
 const BUFFER_PATIENCE: Duration = Duration::from_secs(1);
@@ -164,8 +165,17 @@ impl Relay {
 
     /// Buffers a body if there is memory for it, and otherwise leaves it to be streamed.
     pub async fn receive<'a>(&self, body: &'a mut ClientBody) -> Result<Upload<'a>, Problem> {
-        let length = body.length()?;
-        if let Some(permit) = length.and_then(|length| self.reserve(length)) {
+        self.receive_at_most(body.length()?, body).await
+    }
+
+    /// Like [`Self::receive`], for a body that is known not to exceed `max_bytes`, even if its length
+    /// is unknown. Without that bound, a body is always streamed.
+    pub(super) async fn receive_at_most<'a>(
+        &self,
+        max_bytes: Option<u64>,
+        body: &'a mut ClientBody,
+    ) -> Result<Upload<'a>, Problem> {
+        if let Some(permit) = max_bytes.and_then(|max_bytes| self.reserve(max_bytes)) {
             let mut data = Vec::new();
             let is_whole = tokio::select! {
                 biased;
@@ -181,7 +191,7 @@ impl Relay {
             body.unread(held(data, permit));
         }
         Box::pin(body.begin_copy(&self.spools, self.memory.clone())).await;
-        Ok(Upload::Streamed { body, length })
+        Ok(Upload::Streamed { length: body.announced_length(), body })
     }
 
     /// Takes the memory for a body, without waiting. Large bodies leave half of it to small ones.
@@ -400,6 +410,23 @@ mod tests {
             drop(upload);
             assert_eq!(relay.memory.available_permits(), memory_bytes);
         }
+    }
+
+    #[tokio::test]
+    async fn a_body_without_a_length_is_buffered_if_it_has_a_bound() {
+        let relay = relay_with(8 << 20);
+        let mut body = slow_body();
+        let upload = relay.receive_at_most(Some(3 << 20), &mut body).await.unwrap();
+        assert!(matches!(&upload, Upload::Buffered(bytes) if *bytes == "0123456789".repeat(10)));
+        drop(upload);
+        assert_eq!(relay.memory.available_permits(), 8 << 20);
+    }
+
+    #[tokio::test]
+    async fn the_bound_of_a_streamed_body_is_not_taken_for_its_length() {
+        let mut body = slow_body();
+        let upload = relay_with(4 << 20).receive_at_most(Some(3 << 20), &mut body).await.unwrap();
+        assert!(matches!(upload, Upload::Streamed { length: None, .. }));
     }
 
     #[tokio::test]

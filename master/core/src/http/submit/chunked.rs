@@ -1,7 +1,7 @@
 //! Stores an upload that is too large for one needle, as chunks and a manifest.
 //!
-//! Each chunk is relayed, spooled and retried like an upload of its own, so the master never holds or
-//! assigns more than two chunks. The manifest is written last, so a partial file is never visible.
+//! Each chunk is buffered or spooled, relayed and retried like an upload of its own, so the master never
+//! holds or assigns more than two chunks. The manifest is written last, so a partial file is never visible.
 
 use std::future::pending;
 
@@ -141,7 +141,8 @@ async fn store_chunk(
     let no_headers = HeaderMap::new();
     let incoming = Incoming::new(&no_headers, piped(pieces));
     let mut body = ClientBody::new(&no_headers, incoming, state.max_needle_bytes);
-    let mut upload = state.relay.receive(&mut body).await?;
+    let chunk_bytes = submission.wanted.data_bytes;
+    let mut upload = state.relay.receive_at_most(Some(chunk_bytes), &mut body).await?;
     let (assignment, stored) = send_to_any(submission, &mut upload, leftovers).await?;
     Ok(Chunk { fid: assignment.fid, offset: 0, size: stored.size })
 }
