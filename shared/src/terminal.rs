@@ -66,7 +66,8 @@ struct Escaper<W> {
 
 impl<W: Write> Write for Escaper<W> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let needs_escape = self.needs_escape;
+        // Letters and digits are most of any text, and save the indirect call.
+        let needs_escape = |it: char| !it.is_ascii_alphanumeric() && (self.needs_escape)(it);
         let mut written = 0;
         for (at, character) in text.char_indices().filter(|(_, it)| needs_escape(*it)) {
             self.output.write_str(&text[written..at])?;

@@ -92,7 +92,7 @@ pub fn type_of_extension(name: &str) -> Option<String> {
     let (_, extension) = name.rsplit_once('.')?;
     let mime = mime_guess::from_ext(extension).first_raw().filter(|mime| *mime != OCTET_STREAM)?;
     let charset = if mime.starts_with("text/") { "; charset=utf-8" } else { "" };
-    Some(format!("{mime}{charset}"))
+    Some([mime, charset].concat())
 }
 
 /// Fails unless `digest`, the MD5 of a file, is the `Content-MD5` that the client has sent.

@@ -86,6 +86,10 @@ impl NeedleMeta {
 /// Splits stored pairs into the uploader's own and the mark of a chunk. Anything but an object of strings
 /// has neither.
 pub(crate) fn split_pairs(pairs: &[u8]) -> (BTreeMap<String, String>, Option<UploadId>) {
+    // Most needles have no pairs, and the parser's error would cost an allocation.
+    if pairs.is_empty() {
+        return (BTreeMap::new(), None);
+    }
     let mut pairs: BTreeMap<String, String> = serde_json::from_slice(pairs).unwrap_or_default();
     let upload = pairs.remove("dulse:chunk").and_then(|id| id.parse().ok());
     (pairs, upload)
