@@ -37,13 +37,21 @@ impl BodyCopy {
         Self { spool, rest: Vec::new(), rest_bytes: 0, memory, token: Arc::default() }
     }
 
+    /// Takes over the start of the body, and the memory that `permit` has reserved for all of it.
+    pub(super) async fn adopt(&mut self, mut start: Vec<u8>, mut permit: OwnedSemaphorePermit) {
+        start.shrink_to_fit();
+        drop(permit.split(permit.num_permits().saturating_sub(start.len())));
+        let start = Bytes::from(start);
+        if !start.is_empty() && !self.append_to_spool(&start).await {
+            self.rest_bytes += start.len();
+            self.rest.push((start, permit));
+        }
+    }
+
     /// Appends a chunk, and returns whether the copy is still complete. A cancelled call has no
     /// effect, provided that the next one appends the same bytes.
     pub(super) async fn append(&mut self, chunk: &Bytes) -> bool {
-        if self.rest.is_empty()
-            && let Some(spool) = &mut self.spool
-            && spool.append(chunk).await.inspect_err(log_no_spool).is_ok()
-        {
+        if self.append_to_spool(chunk).await {
             return true;
         }
         let cost = chunk.len() + CHUNK_OVERHEAD_BYTES;
@@ -58,6 +66,15 @@ impl BodyCopy {
         // Copy the bytes, because the chunk itself would keep its connection's whole buffer alive.
         self.rest.push((Bytes::copy_from_slice(chunk), permit));
         true
+    }
+
+    async fn append_to_spool(&mut self, chunk: &Bytes) -> bool {
+        match &mut self.spool {
+            Some(spool) if self.rest.is_empty() => {
+                spool.append(chunk).await.inspect_err(log_no_spool).is_ok()
+            }
+            _ => false,
+        }
     }
 
     /// Streams everything that has been appended so far.

@@ -33,8 +33,6 @@ pub struct ClientBody {
     /// The last received chunk, held until it is in the copy, because a send can be cancelled at
     /// any time.
     uncopied: Option<Bytes>,
-    /// The start of the body, if it was put back. It counts as not yet received.
-    unread: Option<Bytes>,
 }
 
 impl ClientBody {
@@ -48,7 +46,6 @@ impl ClientBody {
             has_ended: false,
             copy: None,
             uncopied: None,
-            unread: None,
         }
     }
 
@@ -68,7 +65,7 @@ impl ClientBody {
     /// Reads and discards the rest of the body for a limited time, so that the client can read the
     /// response.
     pub async fn discard(mut self) {
-        (self.copy, self.unread) = (None, None);
+        self.copy = None;
         if !self.has_ended {
             self.incoming.discard().await;
         }
@@ -92,16 +89,14 @@ impl ClientBody {
         Ok(None)
     }
 
-    /// Puts back everything that has been read so far.
-    pub(super) fn unread(&mut self, start: Bytes) {
-        self.received_bytes = 0;
-        self.unread = Some(start).filter(|start| !start.is_empty());
-    }
-
-    /// Starts keeping a copy of the body, so that it can be sent again. Call it before the first
-    /// chunk is read.
-    pub(super) async fn begin_copy(&mut self, dir: &Arc<SpoolDir>, memory: Arc<Semaphore>) {
-        self.copy = Some(BodyCopy::new(dir, memory, self.length.unwrap_or(0)).await);
+    /// Starts keeping a copy of the body, so that it can be sent again. The caller must give the copy
+    /// whatever it has read so far.
+    pub(super) async fn begin_copy(
+        &mut self,
+        dir: &Arc<SpoolDir>,
+        memory: Arc<Semaphore>,
+    ) -> &mut BodyCopy {
+        self.copy.insert(BodyCopy::new(dir, memory, self.length.unwrap_or(0)).await)
     }
 
     /// Returns a weak reference that stays alive for as long as a complete copy of the body exists.
@@ -150,11 +145,7 @@ impl ClientBody {
         if self.has_ended {
             return Ok(None);
         }
-        let next = match self.unread.take() {
-            Some(start) => Some(start),
-            None => self.pace.next_chunk(&mut self.incoming).await?,
-        };
-        let Some(chunk) = next else {
+        let Some(chunk) = self.pace.next_chunk(&mut self.incoming).await? else {
             self.has_ended = true;
             return Ok(None);
         };

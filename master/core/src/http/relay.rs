@@ -175,6 +175,7 @@ impl Relay {
         max_bytes: Option<u64>,
         body: &'a mut ClientBody,
     ) -> Result<Upload<'a>, Problem> {
+        let mut start = None;
         if let Some(permit) = max_bytes.and_then(|max_bytes| self.reserve(max_bytes)) {
             let mut data = Vec::new();
             let is_whole = tokio::select! {
@@ -188,9 +189,12 @@ impl Relay {
             if is_whole {
                 return Ok(Upload::Buffered(held(data, permit)));
             }
-            body.unread(held(data, permit));
+            start = Some((data, permit));
         }
-        Box::pin(body.begin_copy(&self.spools, self.memory.clone())).await;
+        let copy = Box::pin(body.begin_copy(&self.spools, self.memory.clone())).await;
+        if let Some((data, permit)) = start {
+            Box::pin(copy.adopt(data, permit)).await;
+        }
         Ok(Upload::Streamed { length: body.announced_length(), body })
     }
 
@@ -243,8 +247,11 @@ impl Relay {
                 if is_small {
                     return call(bytes.clone().into(), None, self.stall_limit).await;
                 }
-                let bytes = &*bytes;
-                stream::iter(bytes.chunks(PIECE_BYTES)).map(|it| Ok(bytes.slice_ref(it))).boxed()
+                // The connection to a hung server outlives its request, and a slice in its queue
+                // would hold the whole buffer's memory.
+                stream::iter(bytes.chunks(PIECE_BYTES))
+                    .map(|it| Ok(Bytes::copy_from_slice(it)))
+                    .boxed()
             }
             Upload::Streamed { body, .. } => body.chunks().boxed(),
         };
@@ -378,14 +385,14 @@ mod tests {
         ClientBody::new(&headers, Incoming::new(&headers, Body::from_stream(pieces)), 1 << 20)
     }
 
-    /// A body of `length` bytes, of which all but the first half arrive only after `delay`.
+    /// A body of `length` bytes, whose last eighth arrives only after `delay`.
     fn delayed_body(length: usize, delay: Duration) -> (ClientBody, Vec<u8>) {
         let data: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
-        let halves = [(Duration::ZERO, &data[..length / 2]), (delay, &data[length / 2..])];
-        let halves = stream::iter(halves.map(|(delay, half)| (delay, half.to_vec())));
-        let pieces = halves.then(|(delay, half)| async move {
+        let (start, end) = data.split_at(length / 8 * 7);
+        let pieces = [(Duration::ZERO, start.to_vec()), (delay, end.to_vec())];
+        let pieces = stream::iter(pieces).then(|(delay, piece)| async move {
             tokio::time::sleep(delay).await;
-            Ok::<_, std::io::Error>(half)
+            Ok::<_, std::io::Error>(piece)
         });
         let headers = HeaderMap::from_iter([(header::CONTENT_LENGTH, length.into())]);
         let incoming = Incoming::new(&headers, Body::from_stream(pieces));
@@ -397,6 +404,30 @@ mod tests {
             memory: Semaphore::new(memory_bytes).into(),
             memory_bytes,
             ..Relay::new(None, std::env::temp_dir(), DiskProgress::default())
+        }
+    }
+
+    fn place_at(url: String) -> ServerLocation {
+        ServerLocation {
+            server: dulse_shared::id::ServerId::from(1),
+            public_url: url.clone(),
+            follows_request_host: false,
+            url,
+            data_center: String::new(),
+            rack: String::new(),
+        }
+    }
+
+    fn target_at<'a>(place: &'a ServerLocation, headers: &'a HeaderMap) -> Target<'a> {
+        Target {
+            place,
+            fid: "3,01637037d6".parse().unwrap(),
+            stamp: None,
+            chunk_of: None,
+            query: "",
+            headers,
+            token: None,
+            cluster_port: None,
         }
     }
 
@@ -414,12 +445,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_without_a_length_is_buffered_if_it_has_a_bound() {
-        let relay = relay_with(8 << 20);
+        let relay = relay_with(64 << 20);
         let mut body = slow_body();
         let upload = relay.receive_at_most(Some(3 << 20), &mut body).await.unwrap();
         assert!(matches!(&upload, Upload::Buffered(bytes) if *bytes == "0123456789".repeat(10)));
         drop(upload);
-        assert_eq!(relay.memory.available_permits(), 8 << 20);
+        assert_eq!(relay.memory.available_permits(), 64 << 20);
     }
 
     #[tokio::test]
@@ -445,6 +476,36 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_slow_sender_keeps_its_retry_without_a_spool() {
+        let scratch = tempfile::tempdir().unwrap();
+        let spools = SpoolDir::new(scratch.path().join("missing"), DiskProgress::default());
+        let relay = Relay { spools, ..relay_with(8 << 20) };
+        let (mut body, data) = delayed_body(7 << 19, 4 * BUFFER_PATIENCE);
+        let Upload::Streamed { body, .. } = relay.receive(&mut body).await.unwrap() else {
+            panic!("it held the memory until its end");
+        };
+        for _ in 0..2 {
+            let chunks: Vec<_> = body.chunks().map(|it| it.unwrap().to_vec()).collect().await;
+            assert!(chunks.concat() == data);
+            assert!(body.rewind().await);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_hung_server_holds_no_memory_of_a_failed_upload() {
+        let never_reads = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let place = place_at(never_reads.local_addr().unwrap().to_string());
+        let relay = Relay { stall_limit: LIMIT, ..relay_with(64 << 20) };
+        let (mut body, _) = delayed_body(32 << 20, Duration::ZERO);
+        let mut upload = relay.receive(&mut body).await.unwrap();
+        assert!(matches!(upload, Upload::Buffered(_)));
+        let sent = relay.send(&target_at(&place, &HeaderMap::new()), &mut upload).await;
+        assert!(sent.is_err_and(|problem| problem.code == Code::WriteUnknown));
+        drop(upload);
+        assert_eq!(relay.memory.available_permits(), 64 << 20);
+    }
+
+    #[tokio::test]
     async fn an_upload_may_take_long_but_a_volume_server_may_not_be_silent() {
         static IS_DEAF: AtomicBool = AtomicBool::new(false);
         let take = |body: Body| async {
@@ -462,26 +523,9 @@ mod tests {
             stall_limit: LIMIT,
             ..Relay::new(None, std::env::temp_dir(), DiskProgress::default())
         };
-        let place = ServerLocation {
-            server: dulse_shared::id::ServerId::from(1),
-            public_url: url.clone(),
-            follows_request_host: false,
-            url,
-            data_center: String::new(),
-            rack: String::new(),
-        };
-        let fid = "3,01637037d6".parse().unwrap();
+        let place = place_at(url);
         let headers = HeaderMap::new();
-        let target = Target {
-            place: &place,
-            fid,
-            stamp: None,
-            chunk_of: None,
-            query: "",
-            headers: &headers,
-            token: None,
-            cluster_port: None,
-        };
+        let target = target_at(&place, &headers);
         let mut slow = slow_body();
         let mut upload = relay.receive(&mut slow).await.unwrap();
         let stored = relay.send(&target, &mut upload).await.unwrap();
