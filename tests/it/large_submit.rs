@@ -278,6 +278,42 @@ fn the_chunks_of_an_upload_that_broke_off_never_return_as_files() {
     assert!(printed(&["undelete", "--since=1h"]).starts_with("0 restored"));
 }
 
+/// Sends the head of a large raw upload, and the first `sent_bytes` of its body.
+fn begin_upload(cluster: &Cluster, query: &str, sent_bytes: usize) -> TcpStream {
+    let head = format!(
+        "POST /submit?{query} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+         Content-Type: video/mp4\r\nContent-Length: {}\r\n\r\n",
+        2 * NEEDLE_BYTES
+    );
+    let mut connection = TcpStream::connect(cluster.master.public_address()).unwrap();
+    connection.write_all(&[head.as_bytes(), &body(1, sent_bytes)].concat()).unwrap();
+    connection
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_refusal_does_not_wait_for_the_end_of_the_first_chunk() {
+    let cluster = Cluster::start(1, "000");
+    let mut response = String::new();
+    let mut connection = begin_upload(&cluster, "replication=002", CHUNK_BYTES / 2);
+    connection.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
+}
+
+#[test]
+fn an_upload_that_outlasts_its_ttl_is_told_so() {
+    let clock = Clock::manual(Clock::System.wall_ns());
+    let cluster = Cluster::start_with(1, "000", &clock, &Listening::default());
+    let mut connection = begin_upload(&cluster, "ttl=1m", NEEDLE_BYTES);
+    cluster.await_needles(NEEDLE_BYTES / CHUNK_BYTES - 1);
+    clock.advance(Duration::from_secs(70));
+    connection.write_all(&body(2, NEEDLE_BYTES)).unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+    assert!(response.contains("has outlasted its TTL of 1m"), "{response}");
+}
+
 #[test]
 fn a_large_upload_that_proves_invalid_stores_nothing() {
     let cluster = Cluster::start(1, "000");

@@ -3,11 +3,16 @@
 //! Each chunk is buffered or spooled, relayed and retried like an upload of its own, so the master never
 //! holds or assigns more than two chunks. The manifest is written last, so a partial file is never visible.
 
-use std::future::pending;
+use std::{
+    future::pending,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use axum::http::{HeaderMap, HeaderValue, header, request::Parts};
 use bytes::Bytes;
 use dulse_shared::{
+    clock::BootTime,
     form::{FileInfo, OCTET_STREAM, boundary, disposition},
     net::incoming::{Incoming, max_body_bytes, piped, too_large},
     size::ByteSize,
@@ -33,6 +38,9 @@ const CHUNKS_PER_NEEDLE: u64 = 8;
 const MAX_CHUNKS: u64 = 10_000;
 /// One chunk arrives while the one before it is written to disk.
 const CONCURRENCY: usize = 2;
+/// A chunk is buffered only if the last one was received and stored within this time. In a slower upload,
+/// buffering saves little, delays a refusal, and blocks the client while two chunks are stored.
+const FAST_CHUNK: Duration = Duration::from_secs(2);
 
 /// The pieces of one chunk, which `None` ends.
 type Pieces = mpsc::Receiver<Option<Bytes>>;
@@ -61,10 +69,13 @@ pub(super) async fn store(
     let chunk_of = Some(UploadId::random());
     let of_chunk = Submission { wanted, headers: &headers, chunk_of, ..submission };
     let leftovers = Leftovers::new(state);
+    let began = state.cluster.clock.boot();
+    let is_fast = AtomicBool::new(false);
     let (sender, mut receiver) = mpsc::channel(1);
     let stored = stream::poll_fn(|context| receiver.poll_recv(context))
-        .map(|pieces| store_chunk(of_chunk, pieces, &leftovers))
+        .map(|pieces| store_chunk(of_chunk, pieces, &leftovers, &is_fast))
         .buffered(CONCURRENCY)
+        .map(|stored| require_unexpired(submission, began).and(stored))
         .try_collect::<Vec<Chunk>>();
     let ((), chunks) = tokio::try_join!(cut(&mut file, chunk_bytes, sender), stored)?;
 
@@ -100,6 +111,21 @@ fn require_space(
     Err(Problem::new(Code::VolumeFull, message))
 }
 
+/// Fails once an upload has outlasted its TTL, because its first chunk is about to expire.
+fn require_unexpired(
+    Submission { state, wanted, .. }: Submission<'_>,
+    began: BootTime,
+) -> Result<(), Problem> {
+    let ttl = wanted.key.ttl;
+    if ttl.duration().is_none_or(|lifetime| state.cluster.clock.since(began) < lifetime) {
+        return Ok(());
+    }
+    Err(bad_request(format!(
+        "the upload has outlasted its TTL of {ttl}, which counts from its start; nothing was stored: \
+         use a longer `ttl`"
+    )))
+}
+
 /// Cuts the file into chunks, and passes on each as it arrives. If a receiver has gone, its own error
 /// ends the upload.
 async fn cut(
@@ -131,19 +157,22 @@ async fn send_or_wait<T>(sender: &mpsc::Sender<T>, item: T) {
     }
 }
 
-/// Returns the chunk without its offset.
+/// Returns the chunk without its offset. `is_fast` is whether the last chunk took less than [`FAST_CHUNK`].
 async fn store_chunk(
     submission: Submission<'_>,
     pieces: Pieces,
     leftovers: &Leftovers<'_>,
+    is_fast: &AtomicBool,
 ) -> Result<Chunk, Problem> {
-    let state = submission.state;
+    let Submission { state, wanted, .. } = submission;
+    let began = state.cluster.clock.boot();
     let no_headers = HeaderMap::new();
     let incoming = Incoming::new(&no_headers, piped(pieces));
     let mut body = ClientBody::new(&no_headers, incoming, state.max_needle_bytes);
-    let chunk_bytes = submission.wanted.data_bytes;
-    let mut upload = state.relay.receive_at_most(Some(chunk_bytes), &mut body).await?;
+    let max_bytes = is_fast.load(Ordering::Relaxed).then_some(wanted.data_bytes);
+    let mut upload = state.relay.receive_at_most(max_bytes, &mut body).await?;
     let (assignment, stored) = send_to_any(submission, &mut upload, leftovers).await?;
+    is_fast.store(state.cluster.clock.since(began) < FAST_CHUNK, Ordering::Relaxed);
     Ok(Chunk { fid: assignment.fid, offset: 0, size: stored.size })
 }
 
