@@ -3,7 +3,7 @@
 //! The copy is kept on disk. If the disk is short of space, fails or stalls, the rest is kept in
 //! memory, within a limit.
 
-use std::{io, sync::Arc};
+use std::{io, iter, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -14,6 +14,8 @@ use super::spool::{Spool, SpoolDir};
 /// The memory that is charged for each chunk in addition to its bytes, so that the number of tiny
 /// chunks is bounded too.
 const CHUNK_OVERHEAD_BYTES: usize = 128;
+/// The size of the pieces in which a large buffer is sent.
+pub(super) const PIECE_BYTES: usize = 256 << 10;
 
 pub(super) struct BodyCopy {
     spool: Option<Spool>,
@@ -79,9 +81,19 @@ impl BodyCopy {
 
     /// Streams everything that has been appended so far.
     pub(super) fn read(&self) -> impl Stream<Item = io::Result<Bytes>> + use<> {
-        let rest: Vec<_> = self.rest.iter().map(|(chunk, _)| Ok(chunk.clone())).collect();
+        let rest: Vec<_> = self.rest.iter().map(|(chunk, _)| chunk.clone()).collect();
+        let rest = rest.into_iter().flat_map(copied_pieces).map(Ok);
         stream::iter(self.spool.as_ref().map(Spool::read)).flatten().chain(stream::iter(rest))
     }
+}
+
+/// Splits a buffer for sending, so that each piece counts as progress. The pieces are copies, because
+/// the connection to a hung server outlives its request, and a slice would hold the whole buffer.
+pub(super) fn copied_pieces(mut buffer: Bytes) -> impl Iterator<Item = Bytes> {
+    iter::from_fn(move || {
+        let piece = buffer.split_to(buffer.len().min(PIECE_BYTES));
+        (!piece.is_empty()).then(|| Bytes::copy_from_slice(&piece))
+    })
 }
 
 /// Logs a spool failure at debug level. It matters only if the upload then fails, which that

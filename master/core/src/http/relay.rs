@@ -40,6 +40,7 @@ use tokio::{
 };
 
 use super::{
+    body_copy::copied_pieces,
     client_body::ClientBody,
     local_server::{LocalServer, unknown_outcome},
     spool::SpoolDir,
@@ -53,8 +54,6 @@ const MAX_SMALL_BYTES: usize = 1 << 20;
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// How long a body may take to arrive before it gives up its buffer, if memory is short.
 const BUFFER_PATIENCE: Duration = Duration::from_secs(1);
-/// The size of the pieces in which a large buffer is sent, each of which counts as progress.
-const PIECE_BYTES: usize = 256 << 10;
 /// How long a volume server may neither read nor respond before the upload fails. It exceeds the
 /// server's own wait for capacity. A whole upload has no deadline, because it may be large and its
 /// link slow.
@@ -247,11 +246,7 @@ impl Relay {
                 if is_small {
                     return call(bytes.clone().into(), None, self.stall_limit).await;
                 }
-                // The connection to a hung server outlives its request, and a slice in its queue
-                // would hold the whole buffer's memory.
-                stream::iter(bytes.chunks(PIECE_BYTES))
-                    .map(|it| Ok(Bytes::copy_from_slice(it)))
-                    .boxed()
+                stream::iter(copied_pieces(bytes.clone())).map(Ok).boxed()
             }
             Upload::Streamed { body, .. } => body.chunks().boxed(),
         };
@@ -373,6 +368,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     use super::*;
+    use crate::http::body_copy::PIECE_BYTES;
 
     const LIMIT: Duration = Duration::from_millis(400);
 
@@ -487,6 +483,7 @@ mod tests {
         for _ in 0..2 {
             let chunks: Vec<_> = body.chunks().map(|it| it.unwrap().to_vec()).collect().await;
             assert!(chunks.concat() == data);
+            assert_eq!(chunks[0].len(), PIECE_BYTES, "a slow link must show progress");
             assert!(body.rewind().await);
         }
     }
