@@ -223,7 +223,10 @@ fn scenario_while_all_disks_hang_the_leader_stays_reads_go_on_and_uploads_wait()
     let leader = trio.addresses.leader(&[0, 1, 2]);
     trio.request(leader, 3);
     thread::scope(|scope| {
-        let _frozen: Vec<_> = trio.disks.iter().map(|disk| Frozen::at(&disk.dir)).collect();
+        // The leader would rightly resign if only its own disk hung, so that freezes last and thaws first.
+        let freeze = |offset: usize| Frozen::at(&trio.disks[(leader + offset) % 3].dir);
+        let _followers = [1, 2].map(freeze);
+        let _leader = freeze(0);
         scope.spawn(|| trio.request(leader, 1));
         scope.spawn(|| trio.request((leader + 1) % 3, 3));
         eventually("the disks hang", LIMIT, || {
