@@ -4,7 +4,7 @@ pub(crate) mod newcomers;
 #[cfg(target_os = "linux")]
 mod unlisted;
 
-use std::{fs, process::Command, time::Duration};
+use std::{process::Command, time::Duration};
 
 use reqwest::Method;
 use serde_json::Value;
@@ -78,8 +78,12 @@ fn scenario_servers_that_were_each_used_alone_take_no_uploads_until_one_is_chose
             needles.put(&alone, b"stored by a single server");
             assert!(alone.terminate().success());
         }
-        let mut servers = [0, 1, 2].map(|n| addresses.both_builder(n).dir(dir(n)).spawn());
-        let procedures = [0, 1, 2].map(|n| await_procedure(&addresses.url(n)));
+        let spawn = |n: usize| addresses.both_builder(n).dir(dir(n)).spawn();
+        let mut servers: Vec<_> = (0..used).map(spawn).collect();
+        let procedures: Vec<_> = (0..used).map(|n| await_procedure(&addresses.url(n))).collect();
+        // An empty server starts only now, because it could join either cluster until they have met.
+        servers.extend((used..3).map(spawn));
+        await_procedure(&addresses.url(2));
         for n in 0..3 {
             try_submit(&addresses.url(n), "would be stranded").unwrap_err();
         }
@@ -88,10 +92,6 @@ fn scenario_servers_that_were_each_used_alone_take_no_uploads_until_one_is_chose
         for n in [0, 2].into_iter().filter(|n| *n < used) {
             let command = procedures[n].split('`').nth(1).unwrap();
             assert!(run(Command::new("sh").args(["-c", command])).status.success(), "{command}");
-        }
-        // The empty server may have joined either cluster before the two met.
-        if used == 2 {
-            fs::remove_dir_all(dir(2)).unwrap();
         }
         servers.iter_mut().for_each(|server| server.spawn());
         servers.iter_mut().for_each(|server| server.await_ready());
